@@ -111,7 +111,7 @@ impl Subscription {
         Ok(subscription)
     }
 
-    fn means(&self, client: &ClientInstance<'_>) -> bool {
+    fn applies_to(&self, client: &ClientInstance<'_>) -> bool {
         let matches = |(selector, pattern): (&Selector, &Regex)| {
             pattern.is_match(selector.of(client).as_bytes())
         };
@@ -151,7 +151,7 @@ impl Demand {
     /// What all subscriptions together want of a client.
     pub fn of(subscriptions: &[Subscription], client: &ClientInstance<'_>) -> Self {
         let mut demand = Self { metrics: BTreeSet::new(), interval_ms: DEFAULT_INTERVAL_MS };
-        for subscription in subscriptions.iter().filter(|one| one.means(client)) {
+        for subscription in subscriptions.iter().filter(|one| one.applies_to(client)) {
             demand.metrics.extend(subscription.metrics.iter().cloned());
             demand.interval_ms = demand.interval_ms.min(subscription.interval_ms);
         }
@@ -193,9 +193,9 @@ mod tests {
             ("client_instance_id=AAAAAAAAAAAAAAAAAAAAAQ", true),
             ("client_id=other,client_id=app-7", true),
         ];
-        for (text, means) in table {
-            let found = subscription(&[("match", text)]).unwrap().means(&CLIENT);
-            assert_eq!(found, means, "{text}");
+        for (text, applies_to) in table {
+            let found = subscription(&[("match", text)]).unwrap().applies_to(&CLIENT);
+            assert_eq!(found, applies_to, "{text}");
         }
     }
 

@@ -117,13 +117,13 @@ impl BrokerQuota {
     /// How long nothing may go; `None` when something may. Look again after a tenth of a second: the rate
     /// may have changed.
     pub fn wait(&self) -> Option<Duration> {
-        const LOOK: Duration = Duration::from_millis(100);
+        const POLL_INTERVAL: Duration = Duration::from_millis(100);
         if self.image.get().broker(self.node_id).is_none() {
             // The rate is not known yet.
-            return Some(LOOK);
+            return Some(POLL_INTERVAL);
         }
         let now = self.clock.monotonic();
-        self.quota(now).wait(now).map(|wait| wait.min(LOOK))
+        self.quota(now).wait(now).map(|wait| wait.min(POLL_INTERVAL))
     }
 
     /// Notes that bytes went.

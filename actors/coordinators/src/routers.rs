@@ -63,8 +63,8 @@ impl Coordinators {
     }
 
     /// Forgets the coordinators that ended with their supervisor.
-    pub async fn forget_the_dead(&self) {
-        self.groups.running().forget_the_dead().await;
-        self.transactions.running().forget_the_dead().await;
+    pub async fn remove_stopped(&self) {
+        self.groups.running().remove_stopped().await;
+        self.transactions.running().remove_stopped().await;
     }
 }

@@ -48,8 +48,8 @@ use odeon_kernel::supervisor::ChildSpec;
 
 use crate::coordinators::lifecycle;
 
-pub use actor::{Pending, Surroundings, TransactionArguments};
-pub use cluster::ClusterSurroundings;
+pub use actor::{ClusterServices, Pending, TransactionArguments};
+pub use cluster::ClusterHandles;
 pub use command::TransactionMessage;
 pub use config::TransactionConfig;
 pub use describe::describe_record;

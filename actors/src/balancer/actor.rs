@@ -119,7 +119,7 @@ impl Balancer {
             return;
         }
         // Without retries, a decision does not follow a failover to the next controller.
-        let controller = self.node.controller.patient_for(Duration::ZERO);
+        let controller = self.node.controller.with_retry_timeout(Duration::ZERO);
         let results = match controller.balance(requests.clone()).await {
             Ok(results) => results,
             Err(refusal) => {

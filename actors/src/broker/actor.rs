@@ -260,8 +260,8 @@ impl BrokerState {
         self.finish_handovers(&image).await;
         let again = std::mem::take(&mut self.retries).into_iter();
         let again = again.filter_map(|action| renewed(action, &image)).collect();
-        let wanted = Wanted::new(&image, &self.arguments);
-        let mut retries = self.act_on_all(&wanted, again).await;
+        let desired = DesiredState::new(&image, &self.arguments);
+        let mut retries = self.act_on_all(&desired, again).await;
         let acted_on = self.acted_on.get();
         let new = actions(self.arguments.node_id, &acted_on, &image);
         self.log_offline_replicas(&new);
@@ -269,11 +269,11 @@ impl BrokerState {
         let (deletions, others) =
             new.into_iter().partition(|action| matches!(action, Action::Delete(_)));
         for actions in [deletions, others] {
-            retries.extend(self.act_on_all(&wanted, actions).await);
+            retries.extend(self.act_on_all(&desired, actions).await);
         }
         let suspended =
             suspension::actions(self.arguments.node_id, &self.arguments.routing, &image);
-        retries.extend(self.act_on_all(&wanted, suspended).await);
+        retries.extend(self.act_on_all(&desired, suspended).await);
         self.manifests.retain(&retries);
         self.retries = retries;
         self.forget_failed_starts();
@@ -327,7 +327,7 @@ impl BrokerState {
             }
         }
         arguments.fetchers.retain(|source| living.contains(&*fetcher::child_name(source)));
-        arguments.coordinators.forget_the_dead().await;
+        arguments.coordinators.remove_stopped().await;
     }
 
     /// Logs each offline replica once, not with every retry.
@@ -344,11 +344,11 @@ impl BrokerState {
     }
 
     /// Runs actions concurrently, at most one for each partition. Returns those to retry.
-    async fn act_on_all(&self, wanted: &Wanted<'_>, actions: Vec<Action>) -> Vec<Action> {
+    async fn act_on_all(&self, desired: &DesiredState<'_>, actions: Vec<Action>) -> Vec<Action> {
         self.start_fetchers(&actions).await;
         let affordable = crate::settings::usable_memory_bytes() / MEMORY_PER_ACTION;
         stream::iter(actions)
-            .map(|action| self.act(wanted, action))
+            .map(|action| self.act(desired, action))
             .buffer_unordered(affordable.clamp(2, CONCURRENT_ACTIONS) as usize)
             .filter_map(std::future::ready)
             .collect()
@@ -356,7 +356,7 @@ impl BrokerState {
     }
 
     /// Runs an action, and returns it if it has to be retried.
-    async fn act(&self, wanted: &Wanted<'_>, action: Action) -> Option<Action> {
+    async fn act(&self, desired: &DesiredState<'_>, action: Action) -> Option<Action> {
         let (node, suspension) = (self.arguments.node_id, self.arguments.routing.suspension());
         match &action {
             Action::Lead(which, partition) | Action::Follow(which, partition)
@@ -367,11 +367,11 @@ impl BrokerState {
             }
             Action::Lead(which, partition) | Action::Follow(which, partition)
                 if self.is_replica_offline(which, partition)
-                    || self.lacks_memory_for(wanted, which) =>
+                    || self.lacks_memory_for(desired, which) =>
             {
                 return Some(action);
             }
-            Action::Lead(which, partition) => match self.lead(wanted, which, partition).await {
+            Action::Lead(which, partition) => match self.lead(desired, which, partition).await {
                 Ok(()) => {}
                 Err(ReplicaError::AwaitsManifest) => return Some(action),
                 Err(error) => {
@@ -380,7 +380,7 @@ impl BrokerState {
                 }
             },
             Action::Follow(which, partition) => {
-                if let Err(error) = self.follow(wanted, which, partition).await {
+                if let Err(error) = self.follow(desired, which, partition).await {
                     self.note_failed_start(which, "a follower", &error);
                     return Some(action);
                 }
@@ -391,19 +391,19 @@ impl BrokerState {
                     route.leader.set_replicas(partition.clone());
                 }
             }
-            Action::Configure { topic, topic_id } => self.configure(wanted, topic, *topic_id),
-            Action::Delete(which) => self.remove(wanted.image, which, false).await,
-            Action::SetAside(which) => self.remove(wanted.image, which, true).await,
+            Action::Configure { topic, topic_id } => self.configure(desired, topic, *topic_id),
+            Action::Delete(which) => self.remove(desired.image, which, false).await,
+            Action::SetAside(which) => self.remove(desired.image, which, true).await,
         }
         None
     }
 
-    fn configure(&self, wanted: &Wanted<'_>, topic: &Arc<str>, topic_id: TopicId) {
+    fn configure(&self, desired: &DesiredState<'_>, topic: &Arc<str>, topic_id: TopicId) {
         let arguments = &self.arguments;
-        let config = wanted.config(topic, topic_id);
-        let expiration_ms = wanted.producer_id_expiration_ms;
+        let config = desired.config(topic, topic_id);
+        let expiration_ms = desired.producer_id_expiration_ms;
         arguments.coordinators.configure(topic, &config);
-        let Some(found) = wanted.image.topic_by_id(topic_id) else {
+        let Some(found) = desired.image.topic_by_id(topic_id) else {
             return;
         };
         for partition in found.partitions.keys() {
@@ -420,7 +420,7 @@ impl BrokerState {
     }
 }
 
-struct Wanted<'a> {
+struct DesiredState<'a> {
     image: &'a MetadataImage,
     /// `producer.id.expiration.ms`, which may change while the broker runs.
     producer_id_expiration_ms: i64,
@@ -429,7 +429,7 @@ struct Wanted<'a> {
     configs: Mutex<HashMap<TopicId, Arc<TopicConfig>>>,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> DesiredState<'a> {
     fn new(image: &'a MetadataImage, arguments: &'a BrokerArguments) -> Self {
         let (node, statics) = (arguments.node_id, &arguments.properties);
         let expiration = broker_setting(image, node, statics, "producer.id.expiration.ms");

@@ -126,7 +126,7 @@ impl Actor for ClusterController {
                 }
             }
         });
-        let exit_reporter = process_exits::tell(&arguments);
+        let exit_reporter = process_exits::report(&arguments);
         let clock = arguments.clock.clone();
         let last_tick = clock.monotonic();
         let ticking = TaskGuard::spawn(async move {
@@ -390,7 +390,7 @@ impl ControllerState {
             active.decisions.note_stall(since - TICK, now);
         }
         let mut draft = Draft::new(active.shell.state());
-        let fenced = active.decisions.fence_silent_brokers(&mut draft, now);
+        let fenced = active.decisions.fence_expired_brokers(&mut draft, now);
         if !fenced.is_empty() {
             tracing::warn!(brokers = ?fenced, "fenced brokers that sent no heartbeat within broker.session.timeout.ms");
         }

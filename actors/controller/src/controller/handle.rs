@@ -55,10 +55,17 @@ impl ControllerHandle {
 
     /// Returns a copy of this handle that stops retrying after the given time.
     #[must_use]
-    pub fn patient_for(&self, retry_timeout: Duration) -> Self {
+    pub fn with_retry_timeout(&self, retry_timeout: Duration) -> Self {
         let mut handle = self.clone();
         handle.client.retry_timeout = retry_timeout;
         handle
+    }
+
+    /// The former name of [`Self::with_retry_timeout`].
+    #[deprecated(note = "use `with_retry_timeout`")]
+    #[must_use]
+    pub fn patient_for(&self, retry_timeout: Duration) -> Self {
+        self.with_retry_timeout(retry_timeout)
     }
 
     /// The slot that holds the current incarnation of this node's controller.

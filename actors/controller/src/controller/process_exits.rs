@@ -11,31 +11,31 @@ use odeon_model::NodeId;
 use super::actor::ControllerArguments;
 
 /// The most deaths that are being told at once; of more, the end of their sessions tells.
-const MAX_TOLD_AT_ONCE: usize = 64;
+const MAX_CONCURRENT_REPORTS: usize = 64;
 
 /// Tells the active controller of every life in the mesh that ends.
-pub(super) fn tell(arguments: &ControllerArguments) -> TaskGuard<()> {
+pub(super) fn report(arguments: &ControllerArguments) -> TaskGuard<()> {
     let arguments = arguments.clone();
     TaskGuard::spawn(async move {
         let mut links = arguments.mesh.links();
-        let mut telling: Vec<TaskGuard<()>> = Vec::new();
+        let mut reporting: Vec<TaskGuard<()>> = Vec::new();
         while let Some(event) = links.recv().await {
             let LinkEvent::Dead(id, incarnation) = event else {
                 continue;
             };
-            telling.retain(|task| !task.is_finished());
-            if telling.len() < MAX_TOLD_AT_ONCE {
+            reporting.retain(|task| !task.is_finished());
+            if reporting.len() < MAX_CONCURRENT_REPORTS {
                 let arguments = arguments.clone();
-                telling.push(TaskGuard::spawn(async move {
+                reporting.push(TaskGuard::spawn(async move {
                     let elected = arguments.quorum.node_died(id);
-                    tokio::join!(elected, tell_one(&arguments, id, incarnation));
+                    tokio::join!(elected, report_one(&arguments, id, incarnation));
                 }));
             }
         }
     })
 }
 
-async fn tell_one(arguments: &ControllerArguments, id: NodeId, incarnation: Incarnation) {
+async fn report_one(arguments: &ControllerArguments, id: NodeId, incarnation: Incarnation) {
     let incarnation_id = {
         let image = arguments.image.get();
         image.broker(id).map(|broker| broker.incarnation_id)

@@ -272,7 +272,7 @@ impl Decisions {
     pub(super) fn backdate_session(&mut self, predecessor: NodeId, heard: Duration, now: Now) {
         let least = self.settings.broker_session_timeout / 2;
         let since = heard.max(now.monotonic.saturating_sub(least));
-        self.sessions.was_heard(predecessor, since.min(now.monotonic));
+        self.sessions.set_last_contact(predecessor, since.min(now.monotonic));
     }
 
     /// Calls `work` with the cluster-wide dynamic defaults layered over this node's static properties.

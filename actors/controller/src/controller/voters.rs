@@ -16,7 +16,7 @@ pub(super) fn register(arguments: &ControllerArguments) -> Option<TaskGuard<()>>
     if arguments.config.roles.broker {
         return None;
     }
-    let controller = arguments.controller.patient_for(Duration::ZERO);
+    let controller = arguments.controller.with_retry_timeout(Duration::ZERO);
     let (mut image, clock) = (arguments.image.clone(), arguments.clock.clone());
     let id = arguments.mesh.node_id();
     let mut features = supported_features();

@@ -19,9 +19,9 @@ pub(crate) fn child<A: Actor>(
     slot: &Slot<A::Msg>,
     make: impl Fn() -> (A, A::Arguments) + Send + Sync + 'static,
 ) -> ChildSpec {
-    let pauses = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+    let backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
     let name = child_name(kind, partition);
-    ChildSpec::actor(name, Restart::Transient, slot, make).backoff(pauses)
+    ChildSpec::actor(name, Restart::Transient, slot, make).backoff(backoff)
 }
 
 /// Lets the log be read while the coordinator answers that it is. What came of it reaches the

@@ -70,7 +70,7 @@ impl<H: Coordinator> Running<H> {
     }
 
     /// Forgets those that ended with their supervisor.
-    pub(crate) async fn forget_the_dead(&self) {
+    pub(crate) async fn remove_stopped(&self) {
         let living = self.supervisor.which_children(usize::MAX).await;
         let living = living.map(|(children, _)| children).unwrap_or_default();
         for (partition, _) in self.all() {

@@ -24,12 +24,12 @@ impl Now {
 
     /// When to look again at what is due while nothing can be committed, in ms of monotonic time.
     pub(crate) fn without_replicas_ms(self) -> i64 {
-        self.monotonic_ms + NO_REPLICAS_PAUSE_MS
+        self.monotonic_ms + NO_REPLICAS_BACKOFF_MS
     }
 }
 
 /// How long what is due waits while nothing can be committed.
-const NO_REPLICAS_PAUSE_MS: i64 = 1_000;
+const NO_REPLICAS_BACKOFF_MS: i64 = 1_000;
 
 /// The timer for a coordinator's next deadline.
 #[derive(Debug, Default)]

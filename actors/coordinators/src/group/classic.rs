@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A JoinGroup is parked until its generation begins, a SyncGroup until the leader's assignment is
-//! there. Every parked request is answered exactly once: [`ClassicGroup::expel`] answers for a
+//! there. Every parked request is answered exactly once: [`ClassicGroup::remove_member`] answers for a
 //! member that goes, and a newer request of the same member for the older one.
 
 mod rebalance;
@@ -24,7 +24,7 @@ use odeon_schema::consumer_protocol::ConsumerProtocolSubscription;
 use odeon_schema::group::GroupMetadataValue;
 use odeon_schema::{Decoder, Message};
 
-use super::context::{Token, Turn};
+use super::context::{DecisionContext, Token};
 use super::member::Member;
 use super::message::{
     DescribedGroup, DescribedMember, GroupState, JoinReply, JoinRequest, JoinedMember, SyncReply,
@@ -78,7 +78,7 @@ pub(crate) struct ClassicGroup {
     persisted: bool,
     /// That record is the last of a consumer group, which names no leader. Who has left since may still have a
     /// share in it.
-    is_taken_over: bool,
+    is_downgraded: bool,
 }
 
 impl ClassicGroup {
@@ -103,7 +103,7 @@ impl ClassicGroup {
             rebalance: Deadline::default(),
             sync: Deadline::default(),
             persisted: false,
-            is_taken_over: false,
+            is_downgraded: false,
         }
     }
 
@@ -115,7 +115,7 @@ impl ClassicGroup {
         group.state_timestamp_ms = (timestamp_ms != -1).then_some(timestamp_ms);
         group.generation = value.generation;
         group.protocol_type = (!value.protocol_type.is_empty()).then_some(value.protocol_type);
-        group.is_taken_over = value.leader.is_none();
+        group.is_downgraded = value.leader.is_none();
         group.leader = value.leader.map(Arc::from);
         for member in value.members {
             let id = MemberId::from(member.member_id.as_str());
@@ -147,10 +147,10 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// `UNKNOWN_SERVER_ERROR`, as Kafka says, if it is too large for the log.
-    fn persist(&mut self, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
+    fn persist(&mut self, context: &mut DecisionContext<'_>) -> Result<(), ErrorCode> {
         match record::group_record(&self.id, Some(&self.value())) {
-            Ok(record) if record.size_bytes() <= turn.config.max_record_bytes() => {
-                turn.effects.records.push(record);
+            Ok(record) if record.size_bytes() <= context.config.max_record_bytes() => {
+                context.effects.records.push(record);
                 self.persisted = true;
                 Ok(())
             }
@@ -166,9 +166,9 @@ impl ClassicGroup {
         }
     }
 
-    fn enter(&mut self, state: GroupState, turn: &Turn<'_>) {
+    fn enter(&mut self, state: GroupState, context: &DecisionContext<'_>) {
         self.state = state;
-        self.state_timestamp_ms = Some(turn.now.wall_ms);
+        self.state_timestamp_ms = Some(context.now.wall_ms);
     }
 
     fn timer(&self, kind: TimerKind) -> TimerKey {
@@ -298,26 +298,31 @@ impl ClassicGroup {
     }
 
     /// Takes a member out and answers whatever it waits for with `error`.
-    fn take(&mut self, turn: &mut Turn<'_>, id: &str, error: ErrorCode) -> Option<Member> {
+    fn take(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        id: &str,
+        error: ErrorCode,
+    ) -> Option<Member> {
         let (id, mut member) = self.members.remove_entry(id)?;
         self.forget_protocols(&member);
         self.unsynced.remove(&id);
         let key = self.timer(TimerKind::Session(id.clone()));
-        turn.timers.cancel(&mut member.session, || key);
+        context.timers.cancel(&mut member.session, || key);
         if let Some(token) = member.joining.take() {
             self.joining -= 1;
             let shown = if error == ErrorCode::UnknownMemberId { "" } else { &*id };
-            turn.effects.joins.push((token, JoinReply::refused(error, shown)));
+            context.effects.joins.push((token, JoinReply::refused(error, shown)));
         }
         if let Some(token) = member.syncing.take() {
-            turn.effects.syncs.push((token, SyncReply::refused(error)));
+            context.effects.syncs.push((token, SyncReply::refused(error)));
         }
         Some(member)
     }
 
     /// Removes a member; if it led, another leads.
-    fn expel(&mut self, turn: &mut Turn<'_>, id: &str) {
-        let Some(member) = self.take(turn, id, ErrorCode::UnknownMemberId) else {
+    fn remove_member(&mut self, context: &mut DecisionContext<'_>, id: &str) {
+        let Some(member) = self.take(context, id, ErrorCode::UnknownMemberId) else {
             return;
         };
         if let Some(instance_id) = &member.instance_id {
@@ -329,12 +334,17 @@ impl ClassicGroup {
     }
 
     /// Gives a static member's place to its next incarnation and fences the one before.
-    fn replace_static(&mut self, turn: &mut Turn<'_>, instance_id: &str, new_id: &MemberId) {
+    fn replace_static(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        instance_id: &str,
+        new_id: &MemberId,
+    ) {
         let Some(old_id) = self.statics.get(instance_id).cloned() else {
             return;
         };
         let unsynced = self.unsynced.contains(&old_id);
-        let taken = self.take(turn, &old_id, ErrorCode::FencedInstanceId);
+        let taken = self.take(context, &old_id, ErrorCode::FencedInstanceId);
         let Some(mut member) = taken else { return };
         // Its own time-out counts from now on, not the long one of a first join.
         member.is_new = false;
@@ -348,7 +358,13 @@ impl ClassicGroup {
     }
 
     /// Lets a member say everything about itself anew, and parks its JoinGroup.
-    fn update(&mut self, turn: &mut Turn<'_>, id: &MemberId, request: JoinRequest, token: Token) {
+    fn update(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        id: &MemberId,
+        request: JoinRequest,
+        token: Token,
+    ) {
         let Some(mut member) = self.members.remove(id) else {
             return;
         };
@@ -359,12 +375,12 @@ impl ClassicGroup {
         member.rebalance_timeout_ms = request.rebalance_timeout_ms;
         member.session_timeout_ms = request.session_timeout_ms;
         self.insert(id.clone(), member);
-        self.park_join(turn, id, token);
+        self.park_join(context, id, token);
     }
 
     /// Parks a JoinGroup. One of the same member that is parked already is told to come again: its
     /// client has most likely given up on it.
-    fn park_join(&mut self, turn: &mut Turn<'_>, id: &MemberId, token: Token) {
+    fn park_join(&mut self, context: &mut DecisionContext<'_>, id: &MemberId, token: Token) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
@@ -378,33 +394,43 @@ impl ClassicGroup {
             None => self.joining += 1,
             Some(older) => {
                 let reply = JoinReply::refused(ErrorCode::RebalanceInProgress, &**id);
-                turn.effects.joins.push((older, reply));
+                context.effects.joins.push((older, reply));
             }
         }
     }
 
     /// Answers a parked JoinGroup.
-    fn answer_join(&mut self, turn: &mut Turn<'_>, id: &MemberId, reply: JoinReply) {
+    fn reply_to_join(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        id: &MemberId,
+        reply: JoinReply,
+    ) {
         if let Some(token) = self.members.get_mut(id).and_then(|member| member.joining.take()) {
             self.joining -= 1;
-            turn.effects.joins.push((token, reply));
+            context.effects.joins.push((token, reply));
         }
     }
 
     /// Gives a member a full session from now.
-    pub(crate) fn renew_session(&mut self, turn: &mut Turn<'_>, id: &str) {
+    pub(crate) fn renew_session(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         let Some((id, member)) = self.members.get_key_value(id) else {
             return;
         };
         let (id, timeout_ms) = (id.clone(), i64::from(member.session_timeout_ms));
-        self.renew_session_for(turn, &id, timeout_ms);
+        self.renew_session_for(context, &id, timeout_ms);
     }
 
-    fn renew_session_for(&mut self, turn: &mut Turn<'_>, id: &MemberId, timeout_ms: i64) {
-        let at_ms = turn.after_ms(timeout_ms);
+    fn renew_session_for(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        id: &MemberId,
+        timeout_ms: i64,
+    ) {
+        let at_ms = context.after_ms(timeout_ms);
         let group = &self.id;
         if let Some(member) = self.members.get_mut(id) {
-            turn.timers.set(&mut member.session, at_ms, || TimerKey {
+            context.timers.set(&mut member.session, at_ms, || TimerKey {
                 group: group.clone(),
                 kind: TimerKind::Session(id.clone()),
             });
@@ -412,41 +438,41 @@ impl ClassicGroup {
     }
 
     /// Gives out a member id that has to come back within its session time-out.
-    fn add_pending(&mut self, turn: &mut Turn<'_>, id: MemberId, timeout_ms: i64) {
+    fn add_pending(&mut self, context: &mut DecisionContext<'_>, id: MemberId, timeout_ms: i64) {
         let key = self.timer(TimerKind::Pending(id.clone()));
-        let at_ms = turn.after_ms(timeout_ms);
-        turn.timers.set(self.pending.entry(id).or_default(), at_ms, || key);
+        let at_ms = context.after_ms(timeout_ms);
+        context.timers.set(self.pending.entry(id).or_default(), at_ms, || key);
     }
 
     /// Forgets a member id that was given out; whether there was one.
-    fn remove_pending(&mut self, turn: &mut Turn<'_>, id: &str) -> bool {
+    fn remove_pending(&mut self, context: &mut DecisionContext<'_>, id: &str) -> bool {
         let Some((id, mut deadline)) = self.pending.remove_entry(id) else {
             return false;
         };
         let key = self.timer(TimerKind::Pending(id));
-        turn.timers.cancel(&mut deadline, || key);
+        context.timers.cancel(&mut deadline, || key);
         true
     }
 
     /// Sends everybody who waits for the group to join again, where it goes on as one of another
     /// kind; then as [`Self::dissolve`].
-    pub(crate) fn disband(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn disband(&mut self, context: &mut DecisionContext<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
-            self.take(turn, &id, ErrorCode::RebalanceInProgress);
+            self.take(context, &id, ErrorCode::RebalanceInProgress);
         }
-        self.dissolve(turn);
+        self.dissolve(context);
     }
 
     /// Takes the group's timers with it, before the group is dropped.
-    pub(crate) fn dissolve(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn dissolve(&mut self, context: &mut DecisionContext<'_>) {
         let ids: Vec<MemberId> = self.members.keys().chain(self.pending.keys()).cloned().collect();
         for id in ids {
-            self.expel(turn, &id);
-            self.remove_pending(turn, &id);
+            self.remove_member(context, &id);
+            self.remove_pending(context, &id);
         }
         let (rebalance, sync) = (self.timer(TimerKind::Rebalance), self.timer(TimerKind::Sync));
-        turn.timers.cancel(&mut self.rebalance, || rebalance);
-        turn.timers.cancel(&mut self.sync, || sync);
+        context.timers.cancel(&mut self.rebalance, || rebalance);
+        context.timers.cancel(&mut self.sync, || sync);
     }
 
     /// Whether the member may speak in the group.

@@ -27,7 +27,7 @@ pub use config::{ConsumerGroupConfig, MigrationPolicy};
 pub(crate) use heartbeat::check;
 pub(crate) use record::ConsumerRecord;
 
-use super::context::Turn;
+use super::context::DecisionContext;
 use super::managed::ManagedGroup;
 use super::message::CommitTopic;
 use super::reconciled::{CurrentAssignment, Protocol, ReconciledGroup};
@@ -129,10 +129,10 @@ impl Protocol for Consumers {
         }
     }
 
-    fn members_removed(group: &mut ConsumerGroup, turn: &mut Turn<'_>) {
-        group.forget_unused_patterns(turn);
+    fn members_removed(group: &mut ConsumerGroup, context: &mut DecisionContext<'_>) {
+        group.forget_unused_patterns(context);
         // An epoch's record always fits.
-        let _ = group.begin_epoch(turn);
+        let _ = group.begin_epoch(context);
     }
 
     fn is_free(group: &ConsumerGroup, id: &str, topic: &TopicId, index: PartitionId) -> bool {
@@ -183,16 +183,16 @@ impl ManagedGroup for ConsumerGroup {
             || self.protocol.patterns.values().any(|resolved| resolved.topics.contains(topic))
     }
 
-    fn loaded(&mut self, turn: &mut Turn<'_>) {
-        self.timing = turn.config.consumer.timing(turn.image, &self.id);
-        self.start_timers(turn);
+    fn loaded(&mut self, context: &mut DecisionContext<'_>) {
+        self.timing = context.config.consumer.timing(context.image, &self.id);
+        self.start_timers(context);
     }
 
-    fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
-        self.expire_member(turn, key);
+    fn timer_is_due(&mut self, context: &mut DecisionContext<'_>, key: &TimerKey) {
+        self.expire_member(context, key);
     }
 
-    fn dissolve(&mut self, turn: &mut Turn<'_>) {
+    fn dissolve(&mut self, context: &mut DecisionContext<'_>) {
         let patterns = self.protocol.patterns.keys();
         let mut tombstones: Vec<_> =
             patterns.map(|pattern| ConsumerRecord::Pattern(pattern.clone(), None)).collect();
@@ -201,6 +201,6 @@ impl ManagedGroup for ConsumerGroup {
             ConsumerRecord::PartitionMetadata,
             ConsumerRecord::Epoch(None),
         ]);
-        self.delete(turn, tombstones);
+        self.delete(context, tombstones);
     }
 }

@@ -32,7 +32,7 @@ pub struct Effects {
 
 /// What one decision has at hand.
 #[derive(Debug)]
-pub(crate) struct Turn<'a> {
+pub(crate) struct DecisionContext<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a GroupConfig,
     /// The cluster's metadata: the topics there are.
@@ -41,7 +41,7 @@ pub(crate) struct Turn<'a> {
     pub(crate) effects: &'a mut Effects,
 }
 
-impl Turn<'_> {
+impl DecisionContext<'_> {
     /// Monotonic time `delay_ms` from now.
     pub(crate) fn after_ms(&self, delay_ms: i64) -> i64 {
         self.now.monotonic_ms.saturating_add(delay_ms)

@@ -4,7 +4,7 @@
 use odeon_model::ErrorCode;
 use odeon_schema::EncodeError;
 
-use super::context::Turn;
+use super::context::DecisionContext;
 use super::timers::TimerKey;
 use crate::coordinators::CoordinatorRecord;
 
@@ -31,12 +31,12 @@ pub(crate) trait ManagedGroup {
     fn is_subscribed_to(&self, topic: &str) -> bool;
 
     /// Starts the members' timers after the log has been replayed.
-    fn loaded(&mut self, turn: &mut Turn<'_>);
+    fn loaded(&mut self, context: &mut DecisionContext<'_>);
 
-    fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey);
+    fn timer_is_due(&mut self, context: &mut DecisionContext<'_>, key: &TimerKey);
 
     /// Writes tombstones for all of the group's records and cancels its timers. The caller drops the group.
-    fn dissolve(&mut self, turn: &mut Turn<'_>);
+    fn dissolve(&mut self, context: &mut DecisionContext<'_>);
 }
 
 /// Adds a record of `group` to the effects.
@@ -44,11 +44,11 @@ pub(crate) trait ManagedGroup {
 /// # Errors
 /// `UNKNOWN_SERVER_ERROR`, as in Kafka, if the record is too large for the log. A tombstone always fits.
 pub(crate) fn append(
-    turn: &mut Turn<'_>,
+    context: &mut DecisionContext<'_>,
     group: &str,
     encoded: Result<CoordinatorRecord, EncodeError>,
 ) -> Result<(), ErrorCode> {
-    let max_bytes = turn.config.max_record_bytes();
+    let max_bytes = context.config.max_record_bytes();
     let Some(record) = encoded.ok().filter(|record| record.size_bytes() <= max_bytes) else {
         tracing::error!(
             group,
@@ -56,14 +56,18 @@ pub(crate) fn append(
         );
         return Err(ErrorCode::UnknownServerError);
     };
-    turn.effects.records.push(record);
+    context.effects.records.push(record);
     Ok(())
 }
 
 /// Returns the time until a member's next heartbeat, which is at most `configured_ms`.
-pub(crate) fn heartbeat_interval_ms(turn: &Turn<'_>, is_waiting: bool, configured_ms: i32) -> i32 {
+pub(crate) fn heartbeat_interval_ms(
+    context: &DecisionContext<'_>,
+    is_waiting: bool,
+    configured_ms: i32,
+) -> i32 {
     // Each member has one timer, for its session.
-    let by_load_ms = turn.timers.len().saturating_mul(INTERVAL_PER_MEMBER_MS);
+    let by_load_ms = context.timers.len().saturating_mul(INTERVAL_PER_MEMBER_MS);
     let interval_ms = match is_waiting {
         true => WAITING_INTERVAL_MS,
         false => i32::try_from(by_load_ms).map_or(i32::MAX, |ms| ms.max(SHORT_INTERVAL_MS)),

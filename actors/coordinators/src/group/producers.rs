@@ -160,13 +160,13 @@ type Pending = BTreeMap<(Arc<str>, PartitionId), Option<(u64, CommittedOffset)>>
 
 /// A group's offsets in open transactions, by producer.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Undecided {
+pub(crate) struct PendingOffsets {
     by_producer: BTreeMap<ProducerId, Pending>,
     /// How many were written.
     written: u64,
 }
 
-impl Undecided {
+impl PendingOffsets {
     pub(crate) fn is_empty(&self) -> bool {
         self.by_producer.is_empty()
     }
@@ -189,11 +189,11 @@ impl Undecided {
     }
 
     /// An offset was committed or deleted outside of transactions.
-    pub(crate) fn outdate(&mut self, topic: &str, partition: PartitionId) {
-        self.outdate_before(topic, partition, u64::MAX);
+    pub(crate) fn supersede(&mut self, topic: &str, partition: PartitionId) {
+        self.supersede_before(topic, partition, u64::MAX);
     }
 
-    fn outdate_before(&mut self, topic: &str, partition: PartitionId, end: u64) {
+    fn supersede_before(&mut self, topic: &str, partition: PartitionId, end: u64) {
         let all = self.by_producer.values_mut().flatten();
         for ((of, index), value) in all {
             let is_older = value.as_ref().is_some_and(|(number, _)| *number < end);
@@ -220,7 +220,7 @@ impl Undecided {
         let mut counting = Vec::new();
         for (of, value) in pending {
             if let (true, Some((number, value))) = (commit, value) {
-                self.outdate_before(&of.0, of.1, number);
+                self.supersede_before(&of.0, of.1, number);
                 counting.push((of, value));
             }
         }

@@ -32,7 +32,7 @@ use odeon_model::{ErrorCode, PartitionId};
 use odeon_schema::EncodeError;
 
 use super::classic::MemberId;
-use super::context::Turn;
+use super::context::DecisionContext;
 use super::managed;
 use super::message::CommitTopic;
 use crate::coordinators::CoordinatorRecord;
@@ -65,7 +65,7 @@ pub(crate) trait Protocol: Debug + Default {
     fn apply(group: &mut ReconciledGroup<Self>, record: Self::Record);
 
     /// Starts a new group epoch after members were removed.
-    fn members_removed(group: &mut ReconciledGroup<Self>, turn: &mut Turn<'_>);
+    fn members_removed(group: &mut ReconciledGroup<Self>, context: &mut DecisionContext<'_>);
     /// Whether a member can receive a partition without a conflict with another member.
     fn is_free(
         group: &ReconciledGroup<Self>,
@@ -134,10 +134,10 @@ impl<P: Protocol> ReconciledGroup<P> {
     /// A tombstone always fits.
     pub(super) fn write(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         record: P::Record,
     ) -> Result<(), ErrorCode> {
-        managed::append(turn, &self.id, P::encode(&record, &self.id))?;
+        managed::append(context, &self.id, P::encode(&record, &self.id))?;
         self.apply(record);
         Ok(())
     }
@@ -198,8 +198,8 @@ impl<P: Protocol> ReconciledGroup<P> {
     }
 
     /// Whether the target is out of date, and the assignment interval has passed.
-    pub(super) fn is_target_due(&self, turn: &Turn<'_>) -> bool {
-        let age_ms = turn.now.wall_ms.saturating_sub(self.target_timestamp_ms);
+    pub(super) fn is_target_due(&self, context: &DecisionContext<'_>) -> bool {
+        let age_ms = context.now.wall_ms.saturating_sub(self.target_timestamp_ms);
         self.target_epoch < self.epoch && !(0..self.timing.assignment_interval_ms).contains(&age_ms)
     }
 
@@ -207,7 +207,7 @@ impl<P: Protocol> ReconciledGroup<P> {
     /// logs an error and keeps the old one.
     pub(super) fn store_target(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         assignor: &str,
         targets: &[Partitions<P::Key>],
     ) -> Result<(), ErrorCode> {
@@ -219,13 +219,13 @@ impl<P: Protocol> ReconciledGroup<P> {
             let record = P::target_record(id, Some(target));
             let size_bytes =
                 P::encode(&record, &self.id).map_or(usize::MAX, |bytes| bytes.size_bytes());
-            if size_bytes > turn.config.max_record_bytes() / TARGET_FRACTION {
+            if size_bytes > context.config.max_record_bytes() / TARGET_FRACTION {
                 tracing::error!(
                     group = &*self.id,
                     member = &**id,
                     "cannot store a member's assignment: it exceeds the maximum batch size of __consumer_offsets"
                 );
-                self.target_timestamp_ms = turn.now.wall_ms;
+                self.target_timestamp_ms = context.now.wall_ms;
                 return Ok(());
             }
             records.push(record);
@@ -238,15 +238,19 @@ impl<P: Protocol> ReconciledGroup<P> {
             assignor,
             "computed a new target assignment for the group"
         );
-        records.push(P::target_epoch_record(self.epoch, turn.now.wall_ms));
-        records.into_iter().try_for_each(|record| self.write(turn, record))
+        records.push(P::target_epoch_record(self.epoch, context.now.wall_ms));
+        records.into_iter().try_for_each(|record| self.write(context, record))
     }
 
     /// The time until a member's next heartbeat. It is short while the member waits for partitions.
-    pub(super) fn heartbeat_interval_ms(&self, turn: &Turn<'_>, member: &Member<P>) -> i32 {
+    pub(super) fn heartbeat_interval_ms(
+        &self,
+        context: &DecisionContext<'_>,
+        member: &Member<P>,
+    ) -> i32 {
         let waits = self.epoch > self.target_epoch
             || member.current.state == MemberState::UnreleasedPartitions;
-        managed::heartbeat_interval_ms(turn, waits, self.timing.heartbeat_interval_ms)
+        managed::heartbeat_interval_ms(context, waits, self.timing.heartbeat_interval_ms)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -43,7 +43,7 @@ pub(crate) use store::{StateReply, StateRequest};
 
 use super::classic::MemberId;
 use super::consumer::partitions::Partitions;
-use super::context::Turn;
+use super::context::DecisionContext;
 use super::managed::{self, ManagedGroup};
 use super::timers::{Deadline, TimerKey, TimerKind};
 use record::StoredState;
@@ -87,15 +87,19 @@ impl ShareGroup {
     }
 
     /// Appends a record and applies it. If the record is too large, nothing changes.
-    fn write(&mut self, turn: &mut Turn<'_>, record: ShareRecord) -> Result<(), ErrorCode> {
-        managed::append(turn, &self.id, record.encode(&self.id))?;
+    fn write(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        record: ShareRecord,
+    ) -> Result<(), ErrorCode> {
+        managed::append(context, &self.id, record.encode(&self.id))?;
         self.apply(record);
         Ok(())
     }
 
-    fn write_tombstone(&mut self, turn: &mut Turn<'_>, tombstone: ShareRecord) {
+    fn write_tombstone(&mut self, context: &mut DecisionContext<'_>, tombstone: ShareRecord) {
         // A tombstone is smaller than the record that it deletes.
-        let _ = self.write(turn, tombstone);
+        let _ = self.write(context, tombstone);
     }
 
     /// Applies a record. After compaction, a member's records can come in any order.
@@ -164,29 +168,29 @@ impl ManagedGroup for ShareGroup {
         self.subscribed().contains(topic)
     }
 
-    fn loaded(&mut self, turn: &mut Turn<'_>) {
-        self.read_settings(turn);
+    fn loaded(&mut self, context: &mut DecisionContext<'_>) {
+        self.read_settings(context);
         for id in self.member_ids() {
-            self.renew_session(turn, &id);
+            self.renew_session(context, &id);
         }
     }
 
-    fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
+    fn timer_is_due(&mut self, context: &mut DecisionContext<'_>, key: &TimerKey) {
         if let TimerKind::Session(id) = &key.kind
             && let Some(member) = self.members.get_mut(id)
-            && turn.timers.is_over(&mut member.session, turn.now.monotonic_ms, key)
+            && context.timers.is_over(&mut member.session, context.now.monotonic_ms, key)
         {
-            self.remove_member(turn, id, "session expired");
+            self.remove_member(context, id, "session expired");
         }
     }
 
-    fn dissolve(&mut self, turn: &mut Turn<'_>) {
+    fn dissolve(&mut self, context: &mut DecisionContext<'_>) {
         for id in self.member_ids() {
-            self.remove_member(turn, &id, "group deleted");
+            self.remove_member(context, &id, "group deleted");
         }
-        self.delete_state(turn, |_| true);
-        self.write_tombstone(turn, ShareRecord::InitializedTopics);
-        self.write_tombstone(turn, ShareRecord::TargetEpoch(None));
-        self.write_tombstone(turn, ShareRecord::Epoch(None));
+        self.delete_state(context, |_| true);
+        self.write_tombstone(context, ShareRecord::InitializedTopics);
+        self.write_tombstone(context, ShareRecord::TargetEpoch(None));
+        self.write_tombstone(context, ShareRecord::Epoch(None));
     }
 }

@@ -30,7 +30,7 @@ use odeon_schema::DecodeError;
 use super::classic::ClassicGroup;
 use super::config::GroupConfig;
 use super::consumer::{ConsumerGroup, ConsumerRecord};
-use super::context::{Effects, Now, Token, Turn};
+use super::context::{DecisionContext, Effects, Now, Token};
 use super::managed::ManagedGroup;
 use super::member;
 use super::message::{
@@ -38,7 +38,7 @@ use super::message::{
     LeftMember, ListFilter, ListedGroup, SyncReply, SyncRequest,
 };
 use super::offsets::{CommittedOffset, ExpiryBase, Offsets};
-use super::producers::{Producers, Undecided};
+use super::producers::{PendingOffsets, Producers};
 use super::reconciled::CommittingGroup;
 use super::record::{self, GroupRecord};
 use super::share::ShareGroup;
@@ -65,7 +65,7 @@ struct Group {
     share: Option<Box<ShareGroup>>,
     streams: Option<Box<StreamsGroup>>,
     offsets: Offsets,
-    undecided: Undecided,
+    pending_offsets: PendingOffsets,
     /// When the last member left a consumer or streams group, if that is known.
     empty_since_ms: Option<i64>,
     usage: Usage,
@@ -188,11 +188,11 @@ impl Groups {
         let check_ms = self.config.offsets_retention_check_interval_ms;
         self.next_expiry_ms = Some(now.monotonic_ms.saturating_add(check_ms));
         self.producers.loaded(now.monotonic_ms);
-        let (groups, mut turn) = self.turn(now, effects);
+        let (groups, mut context) = self.context(now, effects);
         for group in groups.values_mut() {
-            let written = turn.effects.records.len();
-            group.loaded(&mut turn);
-            group.charge(&turn.effects.records[written..]);
+            let written = context.effects.records.len();
+            group.loaded(&mut context);
+            group.charge(&context.effects.records[written..]);
         }
     }
 
@@ -214,8 +214,8 @@ impl Groups {
     /// Handles expired timers and offsets.
     pub fn tick(&mut self, now: Now, effects: &mut Effects) {
         while let Some(key) = self.timers.take_due(now.monotonic_ms) {
-            self.with_group(&key.group, now, effects, |group, turn| {
-                group.timer_is_due(turn, &key);
+            self.with_group(&key.group, now, effects, |group, context| {
+                group.timer_is_due(context, &key);
             });
         }
         if self.next_expiry_ms.is_some_and(|at_ms| at_ms <= now.monotonic_ms) {
@@ -242,8 +242,8 @@ impl Groups {
             self.get_or_create(&id);
         }
         let unknown = JoinReply::refused(ErrorCode::UnknownMemberId, &*request.member_id);
-        let done = self.with_group(&id, now, effects, |group, turn| {
-            group.join(turn, request, unique, token);
+        let done = self.with_group(&id, now, effects, |group, context| {
+            group.join(context, request, unique, token);
             group.usage.forget_classic();
         });
         if done.is_none() {
@@ -275,8 +275,8 @@ impl Groups {
         let refused = match check_group_id(&id) {
             Err(error) => Some(error),
             Ok(()) => {
-                let done = self.with_group(&id, now, effects, |group, turn| {
-                    group.sync(turn, request, token);
+                let done = self.with_group(&id, now, effects, |group, context| {
+                    group.sync(context, request, token);
                 });
                 done.is_none().then_some(ErrorCode::UnknownMemberId)
             }
@@ -301,9 +301,9 @@ impl Groups {
             return ErrorCode::RebalanceInProgress;
         }
         // A heartbeat never creates or drops a group, so `with_group` is not needed.
-        let (groups, mut turn) = self.turn(now, effects);
+        let (groups, mut context) = self.context(now, effects);
         match groups.get_mut(request.group_id.as_str()) {
-            Some(group) => group.classic_heartbeat(&mut turn, request),
+            Some(group) => group.classic_heartbeat(&mut context, request),
             None => ErrorCode::UnknownMemberId,
         }
     }
@@ -321,8 +321,9 @@ impl Groups {
         check_group_id(&request.group_id)?;
         let LeaveRequest { group_id, members } = request;
         if self.groups.contains_key(group_id.as_str()) {
-            let left =
-                self.with_group(&group_id, now, effects, |group, turn| group.leave(turn, members));
+            let left = self.with_group(&group_id, now, effects, |group, context| {
+                group.leave(context, members)
+            });
             return Ok(left.unwrap_or_default());
         }
         let error = ErrorCode::UnknownMemberId;
@@ -346,7 +347,7 @@ impl Groups {
                     share: None,
                     streams: None,
                     offsets: Offsets::default(),
-                    undecided: Undecided::default(),
+                    pending_offsets: PendingOffsets::default(),
                     empty_since_ms: None,
                     usage: Usage::new(&self.config.limit),
                 },
@@ -355,19 +356,19 @@ impl Groups {
         self.groups.get_mut(id).expect("a missing group was inserted above")
     }
 
-    fn turn<'a>(
+    fn context<'a>(
         &'a mut self,
         now: Now,
         effects: &'a mut Effects,
-    ) -> (&'a mut BTreeMap<Arc<str>, Group>, Turn<'a>) {
-        let turn = Turn {
+    ) -> (&'a mut BTreeMap<Arc<str>, Group>, DecisionContext<'a>) {
+        let context = DecisionContext {
             now,
             config: &self.config,
             image: &self.image,
             timers: &mut self.timers,
             effects,
         };
-        (&mut self.groups, turn)
+        (&mut self.groups, context)
     }
 
     /// Calls `work` on a group, then removes the group if it has no state left. Returns `None` for an unknown group.
@@ -376,18 +377,18 @@ impl Groups {
         id: &str,
         now: Now,
         effects: &mut Effects,
-        work: impl FnOnce(&mut Group, &mut Turn<'_>) -> T,
+        work: impl FnOnce(&mut Group, &mut DecisionContext<'_>) -> T,
     ) -> Option<T> {
-        let (groups, mut turn) = self.turn(now, effects);
+        let (groups, mut context) = self.context(now, effects);
         let group = groups.get_mut(id)?;
-        let written = turn.effects.records.len();
-        let result = group.checked(|group| work(group, &mut turn));
-        group.charge(&turn.effects.records[written..]);
+        let written = context.effects.records.len();
+        let result = group.checked(|group| work(group, &mut context));
+        group.charge(&context.effects.records[written..]);
         if !group.is_empty() {
             group.empty_since_ms = None;
         }
         if group.is_gone() {
-            group.classic.dissolve(&mut turn);
+            group.classic.dissolve(&mut context);
             groups.remove(id);
         }
         Some(result)
@@ -443,11 +444,11 @@ impl Groups {
         effects: &mut Effects,
     ) -> Vec<(String, ErrorCode)> {
         let mut delete_one = |id: &String| {
-            let error = self.with_group(id, now, effects, |group, turn| {
+            let error = self.with_group(id, now, effects, |group, context| {
                 if !group.is_empty() {
                     return ErrorCode::NonEmptyGroup;
                 }
-                group.delete(turn, id);
+                group.delete(context, id);
                 ErrorCode::None
             });
             (id.clone(), error.unwrap_or(ErrorCode::GroupIdNotFound))
@@ -554,32 +555,32 @@ impl Group {
     }
 
     /// Deletes the managed group, if there is one. An empty classic group remains, with the committed offsets.
-    fn dissolve_managed(&mut self, turn: &mut Turn<'_>) {
+    fn dissolve_managed(&mut self, context: &mut DecisionContext<'_>) {
         if let Some(group) = self.managed_mut() {
-            group.dissolve(turn);
+            group.dissolve(context);
         }
         self.consumer = None;
         self.share = None;
         self.streams = None;
     }
 
-    fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
+    fn timer_is_due(&mut self, context: &mut DecisionContext<'_>, key: &TimerKey) {
         match self.managed_mut() {
-            Some(group) => group.timer_is_due(turn, key),
-            None => self.classic.timer_is_due(turn, key),
+            Some(group) => group.timer_is_due(context, key),
+            None => self.classic.timer_is_due(context, key),
         }
-        self.downgrade_if_classic(turn);
+        self.downgrade_if_classic(context);
     }
 
-    fn loaded(&mut self, turn: &mut Turn<'_>) {
-        self.delete_superseded_share_group(turn);
-        self.delete_superseded_streams_group(turn);
+    fn loaded(&mut self, context: &mut DecisionContext<'_>) {
+        self.delete_superseded_share_group(context);
+        self.delete_superseded_streams_group(context);
         if !self.is_empty() {
             self.empty_since_ms = None;
         }
         match self.managed_mut() {
-            Some(group) => group.loaded(turn),
-            None => self.classic.loaded(turn),
+            Some(group) => group.loaded(context),
+            None => self.classic.loaded(context),
         }
     }
 
@@ -626,14 +627,14 @@ impl Group {
     }
 
     /// Deletes the group, but not its committed offsets.
-    fn disband(&mut self, turn: &mut Turn<'_>, id: &str) {
+    fn disband(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         if self.managed().is_some() {
-            return self.dissolve_managed(turn);
+            return self.dissolve_managed(context);
         }
         if let Ok(tombstone) = record::group_record(id, None) {
-            turn.effects.records.push(tombstone);
+            context.effects.records.push(tombstone);
         }
-        self.classic.dissolve(turn);
+        self.classic.dissolve(context);
         self.classic = ClassicGroup::new(self.classic.id().clone());
     }
 
@@ -643,14 +644,14 @@ impl Group {
         self.classic.is_forgettable()
             && self.managed().is_none_or(|group| group.is_forgettable())
             && self.offsets.is_empty()
-            && self.undecided.is_empty()
+            && self.pending_offsets.is_empty()
     }
 
     /// Rewrites the offsets that have reached half of their retention. None then expires during a long mirror, or right
     /// after a late failover.
-    fn renew(&mut self, turn: &mut Turn<'_>, id: &str) {
-        let now_ms = turn.now.wall_ms;
-        let due_ms = now_ms.saturating_sub(turn.config.offsets_retention_ms / 2);
+    fn renew(&mut self, context: &mut DecisionContext<'_>, id: &str) {
+        let now_ms = context.now.wall_ms;
+        let due_ms = now_ms.saturating_sub(context.config.offsets_retention_ms / 2);
         let offsets = self.offsets.iter();
         let due = offsets.filter(|(_, _, offset)| offset.commit_timestamp_ms <= due_ms);
         let due = due.map(|(topic, partition, offset)| (topic.clone(), partition, offset.clone()));
@@ -662,7 +663,7 @@ impl Group {
             };
             // Encoding cannot fail, because the same offset was written before.
             if let Ok(record) = record::offset_record(id, &topic, partition, Some(&offset)) {
-                turn.effects.records.push(record);
+                context.effects.records.push(record);
                 self.set_offset(&topic, partition, Some(offset));
             }
         }

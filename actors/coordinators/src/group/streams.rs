@@ -34,7 +34,7 @@ use odeon_schema::group::{
     StreamsGroupTargetAssignmentMetadataValue,
 };
 
-use super::context::Turn;
+use super::context::DecisionContext;
 use super::managed::ManagedGroup;
 use super::message::CommitTopic;
 use super::reconciled::partitions::without_epochs;
@@ -144,9 +144,9 @@ impl Protocol for Streams {
         }
     }
 
-    fn members_removed(group: &mut StreamsGroup, turn: &mut Turn<'_>) {
+    fn members_removed(group: &mut StreamsGroup, context: &mut DecisionContext<'_>) {
         // An epoch's record always fits.
-        let _ = group.update_epoch(turn, true);
+        let _ = group.update_epoch(context, true);
     }
 
     fn is_free(
@@ -194,22 +194,22 @@ impl ManagedGroup for StreamsGroup {
         !self.is_empty() && self.protocol.topology.reader_of(topic).is_some()
     }
 
-    fn loaded(&mut self, turn: &mut Turn<'_>) {
-        self.read_metadata(turn);
-        self.start_timers(turn);
+    fn loaded(&mut self, context: &mut DecisionContext<'_>) {
+        self.read_metadata(context);
+        self.start_timers(context);
     }
 
-    fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
-        self.expire_member(turn, key);
+    fn timer_is_due(&mut self, context: &mut DecisionContext<'_>, key: &TimerKey) {
+        self.expire_member(context, key);
     }
 
-    fn dissolve(&mut self, turn: &mut Turn<'_>) {
+    fn dissolve(&mut self, context: &mut DecisionContext<'_>) {
         let tombstones = vec![
             StreamsRecord::TargetEpoch(None),
             StreamsRecord::Topology(None),
             StreamsRecord::Epoch(None),
         ];
-        self.delete(turn, tombstones);
+        self.delete(context, tombstones);
     }
 }
 

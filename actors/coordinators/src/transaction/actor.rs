@@ -18,7 +18,7 @@ use super::command::{Command, Port, TransactionMessage};
 use super::config::TransactionConfig;
 use super::log;
 use super::message::{Ending, TransactionVersion};
-use super::state::{Effects, Refusal, Transactions, Turn};
+use super::state::{DecisionContext, Effects, Refusal, Transactions};
 use crate::coordinators::journal::{Journal, Release};
 use crate::coordinators::lifecycle;
 use crate::coordinators::log::Entry;
@@ -29,7 +29,7 @@ use crate::coordinators::{CoordinatorLog, CoordinatorLogError, Now};
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The cluster services that a transaction coordinator depends on.
-pub trait Surroundings: fmt::Debug + Send + Sync + 'static {
+pub trait ClusterServices: fmt::Debug + Send + Sync + 'static {
     /// The cluster's transaction version, used when the coordinator aborts a transaction itself.
     fn version(&self) -> TransactionVersion;
 
@@ -54,7 +54,7 @@ pub struct TransactionArguments {
     /// The partition's log.
     pub log: Arc<dyn CoordinatorLog>,
     /// Allocates producer ids and writes markers.
-    pub surroundings: Arc<dyn Surroundings>,
+    pub cluster: Arc<dyn ClusterServices>,
     /// The clock for timeouts and record timestamps.
     pub clock: SharedClock,
     /// The coordinator's settings.
@@ -122,7 +122,7 @@ impl CoordinatorState {
                 let mut transactions = loaded?;
                 transactions.reconfigure(self.arguments.config.clone());
                 self.transactions = Some(transactions);
-                self.decide(myself, None, |transactions, turn| transactions.loaded(turn));
+                self.decide(myself, None, |transactions, context| transactions.loaded(context));
             }
             Command::Flush => self.append(myself)?,
             Command::Committed(appended) => {
@@ -136,14 +136,14 @@ impl CoordinatorState {
             }
             Command::Marked(id) => {
                 self.marking.remove(&id);
-                self.decide(myself, None, |transactions, turn| {
-                    transactions.complete(turn, &id);
+                self.decide(myself, None, |transactions, context| {
+                    transactions.complete(context, &id);
                 });
             }
             Command::Wake => {
                 self.alarm.clear();
                 if self.arguments.log.accepts() {
-                    self.decide(myself, None, |transactions, turn| transactions.tick(turn));
+                    self.decide(myself, None, |transactions, context| transactions.tick(context));
                 } else {
                     let later_ms = self.now().without_replicas_ms();
                     self.wake_at(myself, Some(later_ms));
@@ -167,25 +167,25 @@ impl CoordinatorState {
         }
         match command {
             Command::Init(request, spare_id, port) => {
-                let decided = self.decide(myself, spare_id, |transactions, turn| {
-                    let result = transactions.init(turn, &request);
-                    turn.confirm(result)
+                let decided = self.decide(myself, spare_id, |transactions, context| {
+                    let result = transactions.init(context, &request);
+                    context.confirm(result)
                 });
                 let retry = |id, port| Command::Init(request, Some(id), port);
                 self.reply_or_fetch_id(myself, decided, port, retry);
             }
             Command::End(request, spare_id, port) => {
-                let decided = self.decide(myself, spare_id, |transactions, turn| {
-                    let result = transactions.end(turn, &request);
-                    turn.confirm(result)
+                let decided = self.decide(myself, spare_id, |transactions, context| {
+                    let result = transactions.end(context, &request);
+                    context.confirm(result)
                 });
                 let retry = |id, port| Command::End(request, Some(id), port);
                 self.reply_or_fetch_id(myself, decided, port, retry);
             }
             Command::Add(request, port) => {
-                let decided = self.decide(myself, None, |transactions, turn| {
-                    let result = transactions.add(turn, &request);
-                    turn.confirm_add(&request, result, can_write)
+                let decided = self.decide(myself, None, |transactions, context| {
+                    let result = transactions.add(context, &request);
+                    context.confirm_add(&request, result, can_write)
                 });
                 self.reply(myself, port, decided);
             }
@@ -210,19 +210,19 @@ impl CoordinatorState {
         &mut self,
         myself: &ActorRef<TransactionMessage>,
         spare_id: Option<ProducerId>,
-        decide: impl FnOnce(&mut Transactions, &mut Turn<'_>) -> T,
+        decide: impl FnOnce(&mut Transactions, &mut DecisionContext<'_>) -> T,
     ) -> Option<T> {
         let now = self.now();
         let transactions = self.transactions.as_mut()?;
         let mut effects = Effects::default();
-        let mut turn = Turn {
+        let mut context = DecisionContext {
             now,
-            version: self.arguments.surroundings.version(),
+            version: self.arguments.cluster.version(),
             spare_id,
-            min_producer_id: self.arguments.surroundings.min_producer_id(),
+            min_producer_id: self.arguments.cluster.min_producer_id(),
             effects: &mut effects,
         };
-        let decided = decide(transactions, &mut turn);
+        let decided = decide(transactions, &mut context);
         let next_ms = transactions.next_deadline_ms();
         let Effects { records, endings } = effects;
         transactions.charge(&records);
@@ -272,8 +272,8 @@ impl CoordinatorState {
         retry: impl FnOnce(ProducerId, Port<T>) -> Command + Send + 'static,
     ) {
         let decided = match decided {
-            Some(Err(Refusal::WantsProducerId)) => {
-                let fetching = self.arguments.surroundings.producer_id();
+            Some(Err(Refusal::NeedsProducerId)) => {
+                let fetching = self.arguments.cluster.producer_id();
                 let myself = myself.clone();
                 spawn(async move {
                     match fetching.await {
@@ -301,7 +301,7 @@ impl CoordinatorState {
     fn write_markers(&mut self, myself: &ActorRef<TransactionMessage>, ending: Ending) {
         let id = ending.transactional_id.clone();
         let epoch = self.arguments.coordinator_epoch;
-        let writing = self.arguments.surroundings.write_markers(ending, epoch);
+        let writing = self.arguments.cluster.write_markers(ending, epoch);
         let (myself, marked) = (myself.clone(), id.clone());
         let task = TaskGuard::spawn(async move {
             writing.await;

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use odeon_model::{ErrorCode, LeaderEpoch, ProducerId};
 
-use super::actor::{Pending, Surroundings};
+use super::actor::{ClusterServices, Pending};
 use super::markers::MarkerWriter;
 use super::message::{Ending, TransactionVersion};
 use crate::controller::ControllerHandle;
 use crate::producer_ids::ProducerIds;
 
-/// The implementation of [`Surroundings`] for a running node.
+/// The implementation of [`ClusterServices`] for a running node.
 #[derive(Debug, Clone)]
-pub struct ClusterSurroundings {
+pub struct ClusterHandles {
     /// This node's block of producer ids.
     pub producer_ids: Arc<ProducerIds>,
     /// Allocates further blocks.
@@ -21,7 +21,7 @@ pub struct ClusterSurroundings {
     pub markers: MarkerWriter,
 }
 
-impl Surroundings for ClusterSurroundings {
+impl ClusterServices for ClusterHandles {
     fn version(&self) -> TransactionVersion {
         let image = self.markers.image.get();
         TransactionVersion::of_level(image.transaction_version())

@@ -29,7 +29,7 @@ use crate::producer_ids::Producer;
 /// The service's name in the mesh.
 const SERVICE: &str = "transaction-markers";
 /// Partitions of one call: their names fit in a message.
-const PARTITIONS_AT_ONCE: usize = 1_000;
+const PARTITIONS_PER_CALL: usize = 1_000;
 /// How long a call may take: the in-sync replicas must have the marker.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// The backoff before markers that were not written are retried.
@@ -149,7 +149,7 @@ impl MarkerWriter {
         let leaderless = leaders.remove(&NO_LEADER).into_iter().flatten();
         let mut left = Vec::from_iter(leaderless.map(|one| (one, ErrorCode::LeaderNotAvailable)));
         let calls = leaders.iter().flat_map(|(leader, partitions)| {
-            let chunks = partitions.chunks(PARTITIONS_AT_ONCE);
+            let chunks = partitions.chunks(PARTITIONS_PER_CALL);
             chunks.map(move |chunk| (*leader, chunk))
         });
         let writing = calls.map(|(leader, chunk)| async move {

@@ -11,7 +11,7 @@ use odeon_model::{ErrorCode, LeaderEpoch, NodeId, PartitionId, TopicPartition};
 
 use super::markers::MarkerWriter;
 use super::message::AddRequest;
-use super::{ClusterSurroundings, TransactionArguments, TransactionConfig, TransactionHandle};
+use super::{ClusterHandles, TransactionArguments, TransactionConfig, TransactionHandle};
 use crate::coordinators::coordinator_for;
 use crate::coordinators::leader_log::LeaderLog;
 use crate::coordinators::running::Running;
@@ -27,7 +27,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct TransactionRouter {
     running: Running<TransactionHandle>,
-    surroundings: Arc<ClusterSurroundings>,
+    cluster: Arc<ClusterHandles>,
     clock: SharedClock,
 }
 
@@ -36,12 +36,12 @@ impl TransactionRouter {
     pub fn new(
         supervisor: SupervisorHandle,
         config: TransactionConfig,
-        surroundings: ClusterSurroundings,
+        cluster: ClusterHandles,
         clock: SharedClock,
     ) -> Self {
         Self {
             running: Running::new(super::KIND, supervisor, config),
-            surroundings: Arc::new(surroundings),
+            cluster: Arc::new(cluster),
             clock,
         }
     }
@@ -66,7 +66,7 @@ impl TransactionRouter {
 
     /// Who writes the markers that end transactions.
     pub fn markers(&self) -> &MarkerWriter {
-        &self.surroundings.markers
+        &self.cluster.markers
     }
 
     /// The coordinator of a transactional id.
@@ -148,7 +148,7 @@ impl TransactionRouter {
             partition,
             coordinator_epoch,
             log: Arc::new(LeaderLog(route)),
-            surroundings: self.surroundings.clone(),
+            cluster: self.cluster.clone(),
             clock: self.clock.clone(),
             config: self.running.config(),
         });

@@ -31,9 +31,9 @@ pub(crate) use transaction_metadata::Transaction;
 /// The maximum length of a transactional id in the record format.
 const ID_MAX_BYTES: usize = i16::MAX as usize;
 /// The maximum number of ids deleted in one round of expiry.
-const EXPIRED_AT_ONCE: usize = 10_000;
+const MAX_EXPIRED_PER_ROUND: usize = 10_000;
 /// The delay before the next round, if one reached that limit.
-const EXPIRY_PAUSE_MS: i64 = 1_000;
+const EXPIRY_BACKOFF_MS: i64 = 1_000;
 
 /// The I/O that the actor must perform for a decision.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub enum Refusal {
     /// The error to return to the client.
     Code(ErrorCode),
     /// The caller must allocate a producer id and repeat the request with it.
-    WantsProducerId,
+    NeedsProducerId,
 }
 
 impl From<ErrorCode> for Refusal {
@@ -61,7 +61,7 @@ impl From<ErrorCode> for Refusal {
 
 /// The context of one decision.
 #[derive(Debug)]
-pub struct Turn<'a> {
+pub struct DecisionContext<'a> {
     /// The current time.
     pub now: Now,
     /// The cluster's transaction version, used when the coordinator aborts a transaction itself.
@@ -74,9 +74,9 @@ pub struct Turn<'a> {
     pub effects: &'a mut Effects,
 }
 
-impl Turn<'_> {
+impl DecisionContext<'_> {
     fn take_producer_id(&mut self) -> Result<ProducerId, Refusal> {
-        self.spare_id.take().ok_or(Refusal::WantsProducerId)
+        self.spare_id.take().ok_or(Refusal::NeedsProducerId)
     }
 
     /// Makes the result of InitProducerId or EndTxn depend on an append, unless the client will retry anyway.
@@ -85,7 +85,7 @@ impl Turn<'_> {
         result: Result<Producer, Refusal>,
     ) -> Result<Producer, Refusal> {
         match result {
-            Err(Refusal::WantsProducerId) => {}
+            Err(Refusal::NeedsProducerId) => {}
             Err(Refusal::Code(code)) if !is_final(code) => {}
             _ => self.ensure_record(),
         }
@@ -165,11 +165,11 @@ impl Transactions {
     }
 
     /// Resumes the marker writes of prepared transactions after the log has been replayed.
-    pub fn loaded(&mut self, turn: &mut Turn<'_>) {
+    pub fn loaded(&mut self, context: &mut DecisionContext<'_>) {
         let ending = self.ids.iter().filter(|(_, one)| one.state.is_ending());
         let endings = ending.map(|(id, one)| one.ending(id));
-        turn.effects.endings.extend(endings);
-        self.schedule_checks(turn.now);
+        context.effects.endings.extend(endings);
+        self.schedule_checks(context.now);
     }
 
     /// Returns the number of transactional ids.
@@ -189,19 +189,19 @@ impl Transactions {
     }
 
     /// Aborts timed-out transactions and deletes expired ids, if those checks are due.
-    pub fn tick(&mut self, turn: &mut Turn<'_>) {
-        let now_ms = turn.now.monotonic_ms;
+    pub fn tick(&mut self, context: &mut DecisionContext<'_>) {
+        let now_ms = context.now.monotonic_ms;
         let is_due = |at: &mut i64| *at <= now_ms;
         if self.next_abort_ms.take_if(is_due).is_some() {
-            self.abort_overdue(turn);
+            self.abort_overdue(context);
         }
         let mut expiry_is_cut_short = false;
         if self.next_expiry_ms.take_if(is_due).is_some() {
-            expiry_is_cut_short = self.delete_expired(turn);
+            expiry_is_cut_short = self.delete_expired(context);
         }
-        self.schedule_checks(turn.now);
+        self.schedule_checks(context.now);
         if expiry_is_cut_short {
-            self.next_expiry_ms = Some(turn.now.monotonic_ms.saturating_add(EXPIRY_PAUSE_MS));
+            self.next_expiry_ms = Some(context.now.monotonic_ms.saturating_add(EXPIRY_BACKOFF_MS));
         }
     }
 
@@ -213,7 +213,7 @@ impl Transactions {
     /// `CONCURRENT_TRANSACTIONS`; `POLICY_VIOLATION` for a new id at the node's limit.
     pub fn init(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &InitRequest,
     ) -> Result<Producer, Refusal> {
         let id = &*request.transactional_id;
@@ -224,18 +224,18 @@ impl Transactions {
             return Err(ErrorCode::InvalidTransactionTimeout.into());
         }
         if let Some(one) = self.ids.get_mut(id) {
-            return one.init(turn, id, request);
+            return one.init(context, id, request);
         }
         if !self.config.limit.admits_new() || !self.config.producer_limit.admits_growth() {
             return Err(ErrorCode::PolicyViolation.into());
         }
-        let producer = Producer::new(turn.take_producer_id()?, 0);
-        let one = Transaction::new(producer, request.timeout_ms, turn.now.wall_ms);
-        one.save(turn, id);
+        let producer = Producer::new(context.take_producer_id()?, 0);
+        let one = Transaction::new(producer, request.timeout_ms, context.now.wall_ms);
+        one.save(context, id);
         self.ids.insert(id.into(), one);
         // A new id has no open transaction, so the search through all ids is needed only for the first one.
         if self.next_expiry_ms.is_none() {
-            self.schedule_checks(turn.now);
+            self.schedule_checks(context.now);
         }
         Ok(producer)
     }
@@ -247,7 +247,7 @@ impl Transactions {
     /// `CONCURRENT_TRANSACTIONS`, `RECORD_LIST_TOO_LARGE`.
     pub fn add(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &AddRequest,
     ) -> Result<Vec<TopicPartition>, ErrorCode> {
         let id = &*request.transactional_id;
@@ -257,8 +257,8 @@ impl Transactions {
         if request.verify_only {
             return Ok(missing);
         }
-        one.add(turn, id, missing, request.version, max_record_bytes)?;
-        self.schedule_checks(turn.now);
+        one.add(context, id, missing, request.version, max_record_bytes)?;
+        self.schedule_checks(context.now);
         Ok(Vec::new())
     }
 
@@ -268,15 +268,19 @@ impl Transactions {
     /// # Errors
     /// `INVALID_REQUEST`, `INVALID_PRODUCER_ID_MAPPING`, `PRODUCER_FENCED`, `INVALID_TXN_STATE`,
     /// `CONCURRENT_TRANSACTIONS`.
-    pub fn end(&mut self, turn: &mut Turn<'_>, request: &EndRequest) -> Result<Producer, Refusal> {
+    pub fn end(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        request: &EndRequest,
+    ) -> Result<Producer, Refusal> {
         let id = &*request.transactional_id;
-        self.get_mut(id)?.end(turn, id, request)
+        self.get_mut(id)?.end(context, id, request)
     }
 
     /// Completes a prepared transaction after all its markers have been written.
-    pub fn complete(&mut self, turn: &mut Turn<'_>, id: &str) {
+    pub fn complete(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         if let Some(one) = self.ids.get_mut(id).filter(|one| one.state.is_ending()) {
-            one.complete(turn, id);
+            one.complete(context, id);
         }
     }
 
@@ -323,30 +327,30 @@ impl Transactions {
         self.ids.get_mut(id).ok_or(ErrorCode::InvalidProducerIdMapping)
     }
 
-    fn abort_overdue(&mut self, turn: &mut Turn<'_>) {
+    fn abort_overdue(&mut self, context: &mut DecisionContext<'_>) {
         for (id, one) in &mut self.ids {
-            if one.is_overdue(turn.now.wall_ms) {
+            if one.is_overdue(context.now.wall_ms) {
                 tracing::info!(
                     transactional_id = &**id,
                     "aborting a transaction that exceeded its timeout"
                 );
-                one.time_out(turn, id);
+                one.time_out(context, id);
             }
         }
     }
 
     /// Deletes expired ids. Returns whether the round reached its limit, so that more may remain.
-    fn delete_expired(&mut self, turn: &mut Turn<'_>) -> bool {
-        let since_ms = turn.now.wall_ms.saturating_sub(self.config.id_expiration_ms);
+    fn delete_expired(&mut self, context: &mut DecisionContext<'_>) -> bool {
+        let since_ms = context.now.wall_ms.saturating_sub(self.config.id_expiration_ms);
         let expired = self.ids.iter().filter(|(_, one)| one.is_unused(since_ms));
         let expired: Vec<Arc<str>> =
-            expired.map(|(id, _)| id.clone()).take(EXPIRED_AT_ONCE).collect();
+            expired.map(|(id, _)| id.clone()).take(MAX_EXPIRED_PER_ROUND).collect();
         for id in &expired {
             // Encoding cannot fail, because the same key was written before.
-            turn.effects.records.extend(record::encode(id, None));
+            context.effects.records.extend(record::encode(id, None));
             self.ids.remove(id);
         }
-        expired.len() == EXPIRED_AT_ONCE
+        expired.len() == MAX_EXPIRED_PER_ROUND
     }
 
     /// Schedules the timeout and expiry checks that are needed and not yet scheduled.

@@ -15,7 +15,7 @@ use odeon_metadata::{NO_LEADER, PartitionImage, directory};
 use odeon_model::config::TopicConfig;
 use odeon_model::{LeaderEpoch, NodeId, Uuid};
 
-use super::{Action, BrokerState, ReplicaError, Wanted};
+use super::{Action, BrokerState, DesiredState, ReplicaError};
 use crate::broker::logs::open;
 use crate::broker::reconcile::Which;
 use crate::limits::{REPLICAS, runnable_replicas};
@@ -41,7 +41,7 @@ struct Opened {
 impl BrokerState {
     pub(super) async fn lead(
         &self,
-        wanted: &Wanted<'_>,
+        desired: &DesiredState<'_>,
         which: &Which,
         partition: &Arc<PartitionImage>,
     ) -> Result<(), ReplicaError> {
@@ -58,7 +58,7 @@ impl BrokerState {
             }
             return Ok(());
         }
-        let Opened { log, config } = self.open(wanted, which).await?;
+        let Opened { log, config } = self.open(desired, which).await?;
         let archived = self.manifests.get(arguments, which, partition, &log)?;
         arguments.coordinators.configure(&which.topic, &config);
         let view = self.view(which, leader_epoch, &log, &config);
@@ -78,7 +78,7 @@ impl BrokerState {
             rejected: arguments.routing.rejected().clone(),
             lag_max: Duration::from_millis(u64::try_from(lag_max_ms).unwrap_or(0)),
             config,
-            producer_id_expiration_ms: wanted.producer_id_expiration_ms,
+            producer_id_expiration_ms: desired.producer_id_expiration_ms,
             settings: Settings::default(),
             summaries: self.summaries.clone(),
             batcher: arguments.routing.batcher().clone(),
@@ -94,7 +94,7 @@ impl BrokerState {
 
     pub(super) async fn follow(
         &self,
-        wanted: &Wanted<'_>,
+        desired: &DesiredState<'_>,
         which: &Which,
         partition: &PartitionImage,
     ) -> Result<(), ReplicaError> {
@@ -104,7 +104,7 @@ impl BrokerState {
         if known.is_some_and(|known| known.leader_epoch == leader_epoch) {
             return Ok(());
         }
-        let Opened { log, config } = self.open(wanted, which).await?;
+        let Opened { log, config } = self.open(desired, which).await?;
         let view = self.view(which, leader_epoch, &log, &config);
         let (spec, follower) = follower::child(FollowerArguments {
             logs: Arc::downgrade(&arguments.logs),
@@ -119,7 +119,7 @@ impl BrokerState {
             handle: None,
             view: view.clone(),
             config,
-            producer_id_expiration_ms: wanted.producer_id_expiration_ms,
+            producer_id_expiration_ms: desired.producer_id_expiration_ms,
             settings: Settings::default(),
             summaries: self.summaries.clone(),
             batcher: arguments.routing.batcher().clone(),
@@ -199,26 +199,30 @@ impl BrokerState {
     }
 
     /// Whether a replica must wait until others are deleted. Internal topics and running replicas never wait.
-    pub(super) fn lacks_memory_for(&self, wanted: &Wanted<'_>, which: &Which) -> bool {
+    pub(super) fn lacks_memory_for(&self, desired: &DesiredState<'_>, which: &Which) -> bool {
         let arguments = &self.arguments;
         let mut running = arguments.routing.replica_count() as u64;
         // A replica can move away only while its leader runs, so such leaders may exceed the number by an eighth.
-        let partition = wanted.image.partition_by_id(which.topic_id, which.partition);
+        let partition = desired.image.partition_by_id(which.topic_id, which.partition);
         if partition.is_some_and(|one| one.leader == arguments.node_id && one.is_reassigning()) {
             running -= running / 9;
         }
         running >= runnable_replicas(0)
-            && running >= REPLICAS.max_here(wanted.image, arguments.node_id, &arguments.properties)
+            && running >= REPLICAS.max_here(desired.image, arguments.node_id, &arguments.properties)
             && odeon_model::is_user_topic(&which.topic)
             && arguments.routing.view(which.topic_id, which.partition).is_none()
     }
 
     /// Stops the replica's actor, if any, and opens its log.
-    async fn open(&self, wanted: &Wanted<'_>, which: &Which) -> Result<Opened, ReplicaError> {
+    async fn open(
+        &self,
+        desired: &DesiredState<'_>,
+        which: &Which,
+    ) -> Result<Opened, ReplicaError> {
         self.stop(which).await;
         let arguments = &self.arguments;
-        let config = wanted.config(&which.topic, which.topic_id);
-        let settings = log_config(&config, wanted.producer_id_expiration_ms);
+        let config = desired.config(&which.topic, which.topic_id);
+        let settings = log_config(&config, desired.producer_id_expiration_ms);
         let (logs, name, topic_id) = (arguments.logs.clone(), which.name(), which.topic_id);
         let known = logs.get(&name).filter(|log| log.topic_id() == topic_id);
         if let Some(log) = known {

@@ -15,7 +15,7 @@ use odeon_metadata::MetadataImage;
 use odeon_model::TopicPartition;
 use ractor::ActorRef;
 
-use super::{BrokerMsg, BrokerState, Wanted};
+use super::{BrokerMsg, BrokerState, DesiredState};
 use crate::broker::handover::Handover;
 use crate::broker::logs::set_aside;
 use crate::broker::reconcile::{Which, is_stray, removals};
@@ -49,7 +49,7 @@ impl BrokerState {
         let current = removed.values().copied().max().unwrap_or(0)..=image.position().index;
         let is_current = |index: &Option<u64>| index.is_some_and(|index| current.contains(&index));
         self.removing.is_bookmark_due.store(!bookmarks.values().all(is_current), Ordering::Relaxed);
-        let wanted = Wanted::new(image, &self.arguments);
+        let desired = DesiredState::new(image, &self.arguments);
         for log in unchecked {
             let (name, topic_id) = (log.partition(), log.topic_id());
             if !is_stray(node, image, name, topic_id) {
@@ -66,7 +66,9 @@ impl BrokerState {
             // No replica has configured the log. Other settings could move the start of one that is still needed.
             if is_proven && log.lost_ranges().is_empty() && log.conflict().is_none() {
                 log.set_config(LogConfig {
-                    file_delete_delay_ms: wanted.config(&name.topic, topic_id).file_delete_delay_ms,
+                    file_delete_delay_ms: desired
+                        .config(&name.topic, topic_id)
+                        .file_delete_delay_ms,
                     ..LogConfig::default()
                 });
             }

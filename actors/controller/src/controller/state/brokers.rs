@@ -13,7 +13,7 @@ use odeon_schema::metadata::{
 };
 
 use super::elections::{BrokerChange, Loss};
-use super::partitions::{Reach, SAME_LEADER};
+use super::partitions::{ElectionScope, SAME_LEADER};
 use super::{Decisions, Draft};
 use crate::controller::command::Now;
 use crate::controller::message::{
@@ -27,7 +27,7 @@ const MAX_LIST: usize = 1_000;
 const MAX_NAME_BYTES: usize = 1_024;
 const MAX_NAMES_BYTES: usize = 64 * 1024;
 /// The maximum number of brokers fenced in one session check.
-const MAX_FENCED_AT_ONCE: usize = 10;
+const MAX_FENCED_PER_CHECK: usize = 10;
 
 impl Decisions {
     /// Registers a broker as fenced and returns its epoch. Its previous registration loses its leaderships and leaves
@@ -240,7 +240,7 @@ impl Decisions {
     }
 
     /// Fences the brokers whose sessions have expired, and returns them.
-    pub(in crate::controller) fn fence_silent_brokers(
+    pub(in crate::controller) fn fence_expired_brokers(
         &mut self,
         draft: &mut Draft,
         now: Now,
@@ -252,7 +252,7 @@ impl Decisions {
             .filter(|broker| !broker.fenced)
             .filter(|broker| self.sessions.is_expired(broker.id, now.monotonic, timeout))
             .map(|broker| broker.id)
-            .take(MAX_FENCED_AT_ONCE)
+            .take(MAX_FENCED_PER_CHECK)
             .collect();
         for id in &expired {
             self.fence(draft, *id);
@@ -322,7 +322,8 @@ impl Decisions {
                 continue;
             };
             let topic = image.topic_by_id(topic_id);
-            let may_lose = topic.is_some_and(|t| self.reach(&image, &t.name) == Reach::Unclean);
+            let may_lose = topic
+                .is_some_and(|t| self.election_scope(&image, &t.name) == ElectionScope::Unclean);
             let is_harmless = current.has_leader() || current.replicas.len() == 1;
             if !is_harmless && !may_lose && !is_there(known) {
                 // It began anew on another disk. An election would take it for one that holds everything.

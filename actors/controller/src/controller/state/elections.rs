@@ -19,7 +19,7 @@ use odeon_schema::metadata::PartitionChangeRecord;
 
 use super::log_reports::{Trigger, compares_logs};
 use super::min_insync::topics_of;
-use super::partitions::{PartitionChange, Reach, SAME_LEADER};
+use super::partitions::{ElectionScope, PartitionChange, SAME_LEADER};
 use super::reassignments::Assignment;
 use super::{Decisions, Draft};
 use crate::controller::HANDOFF_FEATURE;
@@ -122,12 +122,15 @@ impl Decisions {
         let best = self.compare_logs(image, topic, partition, Trigger::Operator);
         let record = match (election, best) {
             (Election::Preferred, _) => {
-                PartitionChange { reach: Reach::Preferred, ..change() }.build()
+                PartitionChange { election_scope: ElectionScope::Preferred, ..change() }.build()
             }
             (Election::Unclean, Some(best)) => self.elect_choice(image, topic, partition, &best),
-            (Election::Unclean, None) => {
-                PartitionChange { reach: Reach::Unclean, compares_logs: false, ..change() }.build()
+            (Election::Unclean, None) => PartitionChange {
+                election_scope: ElectionScope::Unclean,
+                compares_logs: false,
+                ..change()
             }
+            .build(),
         };
         match (election, record) {
             (Election::Preferred, Some(record))
@@ -168,7 +171,7 @@ impl Decisions {
             partition,
             assignment: Assignment::of(current),
             target_isr: current.isr.clone(),
-            reach: self.reach(image, &topic.name),
+            election_scope: self.election_scope(image, &topic.name),
             may_lead: |id| may_lead(image, current, id),
             without_store: without_store(image, &topic.name, current),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
@@ -232,7 +235,7 @@ impl Decisions {
             partition,
             assignment: Assignment::of(current),
             target_isr: current.isr.iter().copied().filter(|id| *id != removed).collect(),
-            reach: self.reach(image, &topic.name),
+            election_scope: self.election_scope(image, &topic.name),
             may_lead: |id| id != removed && may_lead(image, current, id),
             without_store: without_store(image, &topic.name, current),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
@@ -287,11 +290,11 @@ impl Decisions {
     }
 
     /// Returns the replicas that can be elected under the topic's effective `unclean.leader.election.enable`.
-    pub(super) fn reach(&self, image: &MetadataImage, topic: &str) -> Reach {
+    pub(super) fn election_scope(&self, image: &MetadataImage, topic: &str) -> ElectionScope {
         let unclean = self.topic_value(image, topic, UNCLEAN);
         match unclean.and_then(|value| value.as_bool()) {
-            Some(true) => Reach::Unclean,
-            _ => Reach::Online,
+            Some(true) => ElectionScope::Unclean,
+            _ => ElectionScope::Online,
         }
     }
 

@@ -12,7 +12,7 @@ use odeon_model::{BrokerEpoch, NodeId, PartitionId, TopicId};
 use odeon_schema::metadata::PartitionChangeRecord;
 
 use super::comparison::{Choice, Wait, choose};
-use super::partitions::{PartitionChange, Reach};
+use super::partitions::{ElectionScope, PartitionChange};
 use super::{Decisions, Draft};
 use crate::controller::command::Now;
 use crate::controller::{LOG_REPORTS_FEATURE, LogReport};
@@ -77,9 +77,9 @@ impl Decisions {
             return self.change_for_eligible(image, topic, current, id, &report);
         }
         // A log that was recreated on a new disk does not know what it lacks.
-        let home = current.directory(id)?;
+        let log_dir = current.directory(id)?;
         report.lost_tail |=
-            !report.is_verified && home != directory::LOST && !broker.is_online(home);
+            !report.is_verified && log_dir != directory::LOST && !broker.is_online(log_dir);
         // No checksum covers a batch's leader epoch. One that no leader has had must not win the comparison.
         if report.last_epoch() >= Some(current.leader_epoch) {
             report.epochs.remove(0);
@@ -112,7 +112,7 @@ impl Decisions {
         let is_due = match choice.wait {
             Wait::No => true,
             _ if absent.is_empty() => true,
-            _ if self.reach(image, &topic.name) == Reach::Unclean => {
+            _ if self.election_scope(image, &topic.name) == ElectionScope::Unclean => {
                 timed_out || !absent.iter().any(|broker| broker.is_active())
             }
             Wait::UntilTimeout => timed_out,
@@ -182,9 +182,9 @@ impl Decisions {
         let current = topic.partition(index)?;
         let candidate = |id: &NodeId| Some((*id, self.log_of(image, topic, index, *id)?));
         let can_return = |id: &NodeId| {
-            let home = current.directory(*id).unwrap_or(directory::UNASSIGNED);
+            let log_dir = current.directory(*id).unwrap_or(directory::UNASSIGNED);
             image.broker(*id).is_some_and(|broker| {
-                trigger == Trigger::Report || !broker.is_active() || broker.is_online(home)
+                trigger == Trigger::Report || !broker.is_active() || broker.is_online(log_dir)
             })
         };
         let (copies, mut replicas): (Vec<NodeId>, Vec<NodeId>) =
@@ -208,7 +208,7 @@ impl Decisions {
         let Choice { leader, is_unclean, .. } = *choice;
         let change = PartitionChange {
             target_isr: Vec::new(),
-            reach: Reach::Chosen { leader, is_unclean },
+            election_scope: ElectionScope::Chosen { leader, is_unclean },
             lost: &choice.lost,
             ..self.change_of(image, topic, index, topic.partition(index)?)
         };

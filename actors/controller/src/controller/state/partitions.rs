@@ -15,7 +15,7 @@ pub(super) const SAME_LEADER: NodeId = -2;
 
 /// Which replicas an election may choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(super) enum ElectionScope {
     /// The first replica, if it is eligible; otherwise the current leader stays.
     Preferred,
     /// Any eligible replica.
@@ -35,7 +35,7 @@ pub(super) struct PartitionChange<'a, F> {
     /// The target replicas.
     pub(super) assignment: Assignment,
     pub(super) target_isr: Vec<NodeId>,
-    pub(super) reach: Reach,
+    pub(super) election_scope: ElectionScope,
     /// Whether a broker may lead now.
     pub(super) may_lead: F,
     /// The replicas of a tiered partition that cannot read its remote log. They are the last choice in the ISR.
@@ -134,7 +134,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
     fn keeps_leader(&self) -> bool {
         let leader = self.current.leader;
         self.awaits_leader
-            && self.reach != Reach::Preferred
+            && self.election_scope != ElectionScope::Preferred
             && self.assignment.changes.removing.contains(&leader)
             && self.target_isr.contains(&leader)
             && (self.may_lead)(leader)
@@ -185,7 +185,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
     /// The next leader, and whether it may lack committed records.
     fn elect(&self, elr: &[NodeId]) -> (NodeId, bool) {
         let current = self.current;
-        if let Reach::Chosen { leader, is_unclean } = self.reach {
+        if let ElectionScope::Chosen { leader, is_unclean } = self.election_scope {
             return (leader, is_unclean);
         }
         let isr = match (self.target_isr.is_empty(), self.elr_min_isr) {
@@ -203,7 +203,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         let elr: &[NodeId] = if isr.iter().any(is_able) { &[] } else { elr };
         let holds_all = |id: NodeId| isr.contains(&id) || elr.contains(&id);
         let valid = |id: NodeId| holds_all(id) && is_able(&id);
-        if self.reach == Reach::Preferred
+        if self.election_scope == ElectionScope::Preferred
             && let Some(preferred) = self.assignment.ids().next().filter(|id| valid(*id))
         {
             return (preferred, false);
@@ -231,7 +231,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
             return (last, true);
         }
         let is_original = |id: &NodeId| !self.assignment.changes.adding.contains(id);
-        if self.reach == Reach::Unclean
+        if self.election_scope == ElectionScope::Unclean
             && let Some(leader) = in_order().find(|id| is_original(id) && is_able(id))
         {
             return (leader, true);

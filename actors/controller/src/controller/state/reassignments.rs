@@ -10,7 +10,7 @@ use odeon_metadata::{MetadataImage, PartitionImage, ReplicaChanges, TopicImage};
 use odeon_model::{ErrorCode, NodeId, Uuid};
 
 use super::assignment::{check_assignment, default_directory};
-use super::partitions::Reach;
+use super::partitions::ElectionScope;
 use super::{Decisions, Draft};
 use crate::balancer_moves::{self, BalancerRequest, Move, Step};
 use crate::controller::message::{Election, Reassignment, Refusal};
@@ -158,7 +158,7 @@ impl Decisions {
         }
         let has_eligible = |ids: &[NodeId]| ids.iter().any(|id| current.is_eligible(*id));
         let needs_added = has_eligible(&current.adding_replicas) && !has_eligible(&originals);
-        if needs_added && self.reach(image, &topic.name) != Reach::Unclean {
+        if needs_added && self.election_scope(image, &topic.name) != ElectionScope::Unclean {
             return Err(invalid(
                 "None of the original replicas is in sync: cancelling the reassignment would \
                      require an unclean leader election.",

@@ -11,7 +11,7 @@ pub(super) struct Session {
     epoch: BrokerEpoch,
     last_contact: Duration,
     /// Whether the broker itself was heard under this controller.
-    heard: bool,
+    has_contacted: bool,
     /// The broker must have applied the metadata up to here to be unfenced: where the log stood
     /// when it was first heard, which is behind its own registration.
     catch_up_index: Option<u64>,
@@ -33,7 +33,7 @@ impl Sessions {
         let session = Session {
             epoch,
             last_contact: now,
-            heard: false,
+            has_contacted: false,
             catch_up_index: None,
             metadata_index: 0,
             shutdown_index: None,
@@ -42,7 +42,7 @@ impl Sessions {
     }
 
     /// Counts a broker's silence from then on.
-    pub(super) fn was_heard(&mut self, id: NodeId, since: Duration) {
+    pub(super) fn set_last_contact(&mut self, id: NodeId, since: Duration) {
         if let Some(session) = self.by_broker.get_mut(&id) {
             session.last_contact = since;
         }
@@ -52,7 +52,7 @@ impl Sessions {
     pub(super) fn registered(&mut self, id: NodeId, epoch: BrokerEpoch, now: Duration) {
         self.expect(id, epoch, now);
         if let Some(session) = self.by_broker.get_mut(&id) {
-            session.heard = true;
+            session.has_contacted = true;
         }
     }
 
@@ -71,7 +71,7 @@ impl Sessions {
         let Some(session) = self.by_broker.get_mut(&id) else {
             return false;
         };
-        session.heard = true;
+        session.has_contacted = true;
         session.last_contact = now;
         session.metadata_index = metadata_index;
         metadata_index >= *session.catch_up_index.get_or_insert(committed_index)
@@ -93,7 +93,7 @@ impl Sessions {
         timeout: Duration,
     ) -> bool {
         self.by_broker.get(&id).is_some_and(|session| {
-            session.heard
+            session.has_contacted
                 && session.epoch == epoch
                 && now.saturating_sub(session.last_contact) < timeout
         })

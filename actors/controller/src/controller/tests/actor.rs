@@ -27,8 +27,8 @@ impl Node {
     async fn start(dir: &Path, voters: i32) -> Self {
         let clock: SharedClock = Arc::new(SystemClock::new());
         let network = LocalNetwork::new(clock.clone());
-        let patience = Duration::from_millis(300);
-        Self::start_in(&network, clock, dir, 1, voters, patience).await
+        let retry_timeout = Duration::from_millis(300);
+        Self::start_in(&network, clock, dir, 1, voters, retry_timeout).await
     }
 
     /// One of the nodes of a network.
@@ -38,7 +38,7 @@ impl Node {
         dir: &Path,
         id: i32,
         voters: i32,
-        patience: Duration,
+        retry_timeout: Duration,
     ) -> Self {
         let mesh: Arc<dyn Mesh> = Arc::new(network.node(id));
         let (machine, image) = ImageStateMachine::new("c".into());
@@ -74,7 +74,8 @@ impl Node {
             clock: clock.clone(),
             rng: Arc::new(Rng::from_seed(6)),
         };
-        let controller = ControllerHandle::new(slot.clone(), link).patient_for(patience);
+        let controller =
+            ControllerHandle::new(slot.clone(), link).with_retry_timeout(retry_timeout);
         serve(&*mesh, slot.clone());
         let arguments = ControllerArguments {
             quorum: quorum.clone(),

@@ -54,7 +54,7 @@ fn the_previous_controllers_session_is_backdated_by_at_most_half() {
         cluster.decisions.backdate_session(1, heard, cluster.now);
         let mut fenced = |after: Duration| {
             cluster.now.monotonic += after;
-            cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now))
+            cluster.decide(|d, draft, now| d.fence_expired_brokers(draft, now))
         };
         let almost = session * left / 4 - Duration::from_millis(1);
         assert_eq!(fenced(almost), [0i32; 0], "silent for {silent} quarters");
@@ -90,9 +90,9 @@ fn a_silent_broker_is_fenced_and_its_leaders_move() {
     cluster.pass(8);
     let beat = cluster.beat(2);
     cluster.heartbeat(beat).unwrap();
-    assert_eq!(cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)), [0i32; 0]);
+    assert_eq!(cluster.decide(|d, draft, now| d.fence_expired_brokers(draft, now)), [0i32; 0]);
     cluster.pass(1);
-    assert_eq!(cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)), [1]);
+    assert_eq!(cluster.decide(|d, draft, now| d.fence_expired_brokers(draft, now)), [1]);
     assert!(cluster.image.broker(1).unwrap().fenced);
     assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
     // The broker was only slow, and its next heartbeat unfences it.
@@ -106,9 +106,9 @@ fn a_new_controller_gives_every_broker_a_whole_session() {
     cluster.pass(60);
     let settings = ControllerSettings::new(Arc::default());
     cluster.decisions = Decisions::new(settings, &cluster.image, Rng::from_seed(1), cluster.now);
-    assert_eq!(cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)), [0i32; 0]);
+    assert_eq!(cluster.decide(|d, draft, now| d.fence_expired_brokers(draft, now)), [0i32; 0]);
     cluster.pass(9);
-    assert_eq!(cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)), [1, 2]);
+    assert_eq!(cluster.decide(|d, draft, now| d.fence_expired_brokers(draft, now)), [1, 2]);
 }
 
 #[test]

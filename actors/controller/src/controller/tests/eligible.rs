@@ -308,7 +308,7 @@ fn a_replica_that_lost_records_leads_only_where_nobody_else_may_have_them() {
         cluster.register(id, id as u8 + 10).unwrap();
     }
     assert_eq!(cluster.image.partition("both", 0).unwrap().elr, [2, 1]);
-    let tell = |cluster: &mut Cluster, home: Uuid| {
+    let report = |cluster: &mut Cluster, home: Uuid| {
         let of = |topic| (cluster.image.topic(topic).unwrap().id, 0, home);
         let request = AssignDirectories {
             broker_id: 1,
@@ -316,22 +316,22 @@ fn a_replica_that_lost_records_leads_only_where_nobody_else_may_have_them() {
             replicas: vec![of("both"), of("alone")],
             logs: Vec::new(),
         };
-        let told = cluster.decide(|d, draft, _| d.assign_directories(draft, &request));
-        told.unwrap();
+        let reported = cluster.decide(|d, draft, _| d.assign_directories(draft, &request));
+        reported.unwrap();
     };
     let home = cluster.image.partition("both", 0).unwrap().directory(1);
-    tell(&mut cluster, directory::LOST);
+    report(&mut cluster, directory::LOST);
     let beat = cluster.beat(1);
     cluster.heartbeat(beat).unwrap();
     assert_eq!(cluster.partition("alone").0, 1);
     assert_eq!(cluster.partition("both").0, NO_LEADER, "it came back first");
     // The replica's directory is accepted only once there is a leader to replicate from.
-    tell(&mut cluster, home.unwrap());
+    report(&mut cluster, home.unwrap());
     assert_eq!(cluster.partition("both").0, NO_LEADER);
     let beat = cluster.beat(2);
     cluster.heartbeat(beat).unwrap();
     assert_eq!(cluster.partition("both").0, 2);
-    tell(&mut cluster, home.unwrap());
+    report(&mut cluster, home.unwrap());
     let both = cluster.image.partition("both", 0).unwrap();
     assert_eq!((both.directory(1), both.isr.clone()), (home, vec![2]));
 }

@@ -53,7 +53,7 @@ fn run(cluster: &mut Cluster, step: Step, elr: bool) {
         }
         Step::Silence(seconds) => {
             cluster.pass(seconds);
-            cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now));
+            cluster.decide(|d, draft, now| d.fence_expired_brokers(draft, now));
         }
         Step::Create(t, num_partitions, replication_factor) => {
             let name = format!("t{t}");

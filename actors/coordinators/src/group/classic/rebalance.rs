@@ -3,25 +3,29 @@
 use odeon_model::ErrorCode;
 
 use super::{ClassicGroup, InitialDelay, MemberId};
-use crate::group::context::Turn;
+use crate::group::context::DecisionContext;
 use crate::group::message::GroupState;
 use crate::group::timers::{TimerKey, TimerKind, Timers};
 
 /// Members may want no time at all to join again.
-const MIN_PAUSE_MS: i64 = 1_000;
+const MIN_REJOIN_WAIT_MS: i64 = 1_000;
 
 impl ClassicGroup {
     /// Begins a rebalance, or ends the one that is being prepared if nobody is missing.
-    pub(super) fn rebalance_or_complete(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(super) fn rebalance_or_complete(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        reason: &str,
+    ) {
         if self.state == GroupState::PreparingRebalance {
-            self.complete_if_all_joined(turn);
+            self.complete_if_all_joined(context);
         } else {
-            self.prepare_rebalance(turn, reason);
+            self.prepare_rebalance(context, reason);
         }
     }
 
     /// Asks all members to join again.
-    pub(crate) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(crate) fn prepare_rebalance(&mut self, context: &mut DecisionContext<'_>, reason: &str) {
         tracing::info!(
             group = &*self.id,
             generation = self.generation,
@@ -30,28 +34,28 @@ impl ClassicGroup {
             "group is preparing to rebalance"
         );
         if self.state == GroupState::CompletingRebalance {
-            self.reset_assignments(turn, ErrorCode::RebalanceInProgress);
+            self.reset_assignments(context, ErrorCode::RebalanceInProgress);
         }
         self.unsynced.clear();
         self.stop_sync_timer();
         let is_first = self.state == GroupState::Empty;
-        self.enter(GroupState::PreparingRebalance, turn);
+        self.enter(GroupState::PreparingRebalance, context);
         if is_first {
-            let delay_ms = i64::from(turn.config.initial_rebalance_delay_ms);
+            let delay_ms = i64::from(context.config.initial_rebalance_delay_ms);
             let remaining_ms = (self.rebalance_timeout_ms() - delay_ms).max(0);
             self.initial = Some(InitialDelay { delay_ms, remaining_ms, extend: false });
-            self.wait_for_joins(turn, delay_ms);
+            self.wait_for_joins(context, delay_ms);
         } else if self.all_joined() {
-            self.complete_join(turn);
+            self.complete_join(context);
         } else {
-            self.wait_for_joins(turn, self.rebalance_timeout_ms());
+            self.wait_for_joins(context, self.rebalance_timeout_ms());
         }
     }
 
-    fn wait_for_joins(&mut self, turn: &mut Turn<'_>, delay_ms: i64) {
+    fn wait_for_joins(&mut self, context: &mut DecisionContext<'_>, delay_ms: i64) {
         let key = self.timer(TimerKind::Rebalance);
-        let at_ms = turn.after_ms(delay_ms);
-        turn.timers.set(&mut self.rebalance, at_ms, || key);
+        let at_ms = context.after_ms(delay_ms);
+        context.timers.set(&mut self.rebalance, at_ms, || key);
     }
 
     fn all_joined(&self) -> bool {
@@ -59,33 +63,33 @@ impl ClassicGroup {
     }
 
     /// Ends the join phase if nobody is missing; the first one of a group always takes its time.
-    pub(super) fn complete_if_all_joined(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn complete_if_all_joined(&mut self, context: &mut DecisionContext<'_>) {
         if self.state == GroupState::PreparingRebalance
             && self.initial.is_none()
             && self.all_joined()
         {
-            self.complete_join(turn);
+            self.complete_join(context);
         }
     }
 
     /// The join phase's time is up.
-    pub(super) fn join_phase_is_over(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn join_phase_is_over(&mut self, context: &mut DecisionContext<'_>) {
         if self.state != GroupState::PreparingRebalance {
             return;
         }
         match self.initial {
             Some(initial) if initial.extend && initial.remaining_ms > 0 => {
                 let delay_ms =
-                    i64::from(turn.config.initial_rebalance_delay_ms).min(initial.remaining_ms);
+                    i64::from(context.config.initial_rebalance_delay_ms).min(initial.remaining_ms);
                 let remaining_ms = (initial.remaining_ms - initial.delay_ms).max(0);
                 self.initial = Some(InitialDelay { delay_ms, remaining_ms, extend: false });
-                self.wait_for_joins(turn, delay_ms);
+                self.wait_for_joins(context, delay_ms);
             }
-            _ => self.complete_join(turn),
+            _ => self.complete_join(context),
         }
     }
 
-    fn complete_join(&mut self, turn: &mut Turn<'_>) {
+    fn complete_join(&mut self, context: &mut DecisionContext<'_>) {
         Timers::clear(&mut self.rebalance);
         self.initial = None;
         let missing: Vec<MemberId> = self
@@ -100,14 +104,14 @@ impl ClassicGroup {
                 member = &*id,
                 "removing a member that did not rejoin the group within the rebalance timeout"
             );
-            self.expel(turn, &id);
+            self.remove_member(context, &id);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
             // Only static members are left, and none is back: their sessions decide.
-            let pause_ms = self.rebalance_timeout_ms().max(MIN_PAUSE_MS);
-            return self.wait_for_joins(turn, pause_ms);
+            let wait_ms = self.rebalance_timeout_ms().max(MIN_REJOIN_WAIT_MS);
+            return self.wait_for_joins(context, wait_ms);
         }
-        self.begin_generation(turn);
+        self.begin_generation(context);
     }
 
     /// Sees to it that the leader is one that has joined; false if nobody has.
@@ -125,19 +129,19 @@ impl ClassicGroup {
         found
     }
 
-    fn begin_generation(&mut self, turn: &mut Turn<'_>) {
+    fn begin_generation(&mut self, context: &mut DecisionContext<'_>) {
         self.generation = self.generation.checked_add(1).unwrap_or(1);
         self.unsynced.clear();
         self.protocol = self.select_protocol();
         self.subscribed = self.compute_subscribed();
         if self.members.is_empty() {
             self.leader = None;
-            self.enter(GroupState::Empty, turn);
+            self.enter(GroupState::Empty, context);
             // A group without members always fits.
-            let _ = self.persist(turn);
+            let _ = self.persist(context);
             return;
         }
-        self.enter(GroupState::CompletingRebalance, turn);
+        self.enter(GroupState::CompletingRebalance, context);
         tracing::debug!(
             group = &*self.id,
             generation = self.generation,
@@ -149,20 +153,20 @@ impl ClassicGroup {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
             let reply = self.join_reply(&id);
-            self.answer_join(turn, &id, reply);
-            self.renew_session(turn, &id);
+            self.reply_to_join(context, &id, reply);
+            self.renew_session(context, &id);
             if let Some(member) = self.members.get_mut(&id) {
                 member.is_new = false;
             }
             self.unsynced.insert(id);
         }
         let key = self.timer(TimerKind::Sync);
-        let at_ms = turn.after_ms(self.rebalance_timeout_ms());
-        turn.timers.set(&mut self.sync, at_ms, || key);
+        let at_ms = context.after_ms(self.rebalance_timeout_ms());
+        context.timers.set(&mut self.sync, at_ms, || key);
     }
 
     /// The time to ask for an assignment is up: who did not ask is out.
-    fn sync_phase_is_over(&mut self, turn: &mut Turn<'_>) {
+    fn sync_phase_is_over(&mut self, context: &mut DecisionContext<'_>) {
         let awaited = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if !awaited || self.unsynced.is_empty() {
             return;
@@ -173,14 +177,14 @@ impl ClassicGroup {
                 member = &*id,
                 "removing a member that did not send SyncGroup within the rebalance timeout"
             );
-            self.expel(turn, &id);
+            self.remove_member(context, &id);
         }
-        self.prepare_rebalance(turn, "members did not sync");
+        self.prepare_rebalance(context, "members did not sync");
     }
 
     /// A member's session is over. Members that wait for the group live as long as it takes; those
     /// that wait for the first time do not.
-    fn session_is_over(&mut self, turn: &mut Turn<'_>, id: &str) {
+    fn session_is_over(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         let Some(member) = self.members.get(id) else {
             return;
         };
@@ -193,23 +197,23 @@ impl ClassicGroup {
             member = id,
             "removing a member from the group: its session timed out"
         );
-        self.expel(turn, id);
-        self.after_departure(turn, "session expired");
+        self.remove_member(context, id);
+        self.after_departure(context, "session expired");
     }
 
     /// Somebody left: the rest shares anew, or nobody is missing any more.
-    pub(super) fn after_departure(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(super) fn after_departure(&mut self, context: &mut DecisionContext<'_>, reason: &str) {
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => {
-                self.prepare_rebalance(turn, reason);
+                self.prepare_rebalance(context, reason);
             }
-            GroupState::PreparingRebalance => self.complete_if_all_joined(turn),
+            GroupState::PreparingRebalance => self.complete_if_all_joined(context),
             GroupState::Empty | GroupState::Dead => {}
         }
     }
 
     /// A timer's entry is due.
-    pub(crate) fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
+    pub(crate) fn timer_is_due(&mut self, context: &mut DecisionContext<'_>, key: &TimerKey) {
         let deadline = match &key.kind {
             TimerKind::Rebalance => Some(&mut self.rebalance),
             TimerKind::Sync => Some(&mut self.sync),
@@ -218,31 +222,31 @@ impl ClassicGroup {
             TimerKind::Step(_) => None,
         };
         let Some(deadline) = deadline else { return };
-        if !turn.timers.is_over(deadline, turn.now.monotonic_ms, key) {
+        if !context.timers.is_over(deadline, context.now.monotonic_ms, key) {
             return;
         }
         match &key.kind {
-            TimerKind::Rebalance => self.join_phase_is_over(turn),
-            TimerKind::Sync => self.sync_phase_is_over(turn),
-            TimerKind::Session(id) => self.session_is_over(turn, id),
+            TimerKind::Rebalance => self.join_phase_is_over(context),
+            TimerKind::Sync => self.sync_phase_is_over(context),
+            TimerKind::Session(id) => self.session_is_over(context, id),
             TimerKind::Pending(id) => {
                 self.pending.remove(id);
-                self.complete_if_all_joined(turn);
+                self.complete_if_all_joined(context);
             }
             TimerKind::Step(_) => {}
         }
     }
 
     /// The group was just read from the log: its members have a session to show that they live.
-    pub(crate) fn loaded(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn loaded(&mut self, context: &mut DecisionContext<'_>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in &ids {
-            self.renew_session(turn, id);
+            self.renew_session(context, id);
         }
-        if ids.len() > turn.config.max_size {
-            self.prepare_rebalance(turn, "the group exceeds its maximum size");
-        } else if self.is_taken_over && !ids.is_empty() {
-            self.prepare_rebalance(turn, "the group was converted from the consumer protocol");
+        if ids.len() > context.config.max_size {
+            self.prepare_rebalance(context, "the group exceeds its maximum size");
+        } else if self.is_downgraded && !ids.is_empty() {
+            self.prepare_rebalance(context, "the group was converted from the consumer protocol");
         }
     }
 }

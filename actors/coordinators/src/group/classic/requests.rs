@@ -11,7 +11,7 @@ use bytes::Bytes;
 use odeon_model::{ErrorCode, Uuid};
 
 use super::{ClassicGroup, MemberId};
-use crate::group::context::{Token, Turn};
+use crate::group::context::{DecisionContext, Token};
 use crate::group::member::Member;
 use crate::group::message::{
     CommitRequest, GroupState, HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, LeftMember,
@@ -23,96 +23,107 @@ impl ClassicGroup {
     /// makes a new member's id.
     pub(crate) fn join(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: JoinRequest,
         unique: Uuid,
         token: Token,
     ) {
-        if !self.has_room_for(&request.member_id, turn) {
-            self.expel(turn, &request.member_id);
-            self.remove_pending(turn, &request.member_id);
+        if !self.has_capacity_for(&request.member_id, context) {
+            self.remove_member(context, &request.member_id);
+            self.remove_pending(context, &request.member_id);
             let reply = JoinReply::refused(ErrorCode::GroupMaxSizeReached, "");
-            turn.effects.joins.push((token, reply));
-            self.complete_if_all_joined(turn);
+            context.effects.joins.push((token, reply));
+            self.complete_if_all_joined(context);
         } else if !self.supports(&request) {
             let error = ErrorCode::InconsistentGroupProtocol;
             let reply = JoinReply::refused(error, request.member_id);
-            turn.effects.joins.push((token, reply));
+            context.effects.joins.push((token, reply));
         } else if request.member_id.is_empty() {
-            self.join_new(turn, request, unique, token);
+            self.join_new(context, request, unique, token);
         } else {
-            self.join_known(turn, request, token);
+            self.join_known(context, request, token);
         }
     }
 
     /// Members that are in stay in. While a rebalance is prepared those count that have joined it,
     /// so that a size limit that was lowered expels the last to come.
-    fn has_room_for(&self, member_id: &str, turn: &Turn<'_>) -> bool {
+    fn has_capacity_for(&self, member_id: &str, context: &DecisionContext<'_>) -> bool {
         let member = self.members.get(member_id);
         match self.state {
             GroupState::Empty | GroupState::Dead => true,
             GroupState::PreparingRebalance => {
                 member.is_some_and(|member| member.joining.is_some())
-                    || self.joining < turn.config.max_size
+                    || self.joining < context.config.max_size
             }
             GroupState::CompletingRebalance | GroupState::Stable => {
-                member.is_some() || self.members.len() < turn.config.max_size
+                member.is_some() || self.members.len() < context.config.max_size
             }
         }
     }
 
-    fn join_new(&mut self, turn: &mut Turn<'_>, request: JoinRequest, unique: Uuid, token: Token) {
+    fn join_new(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        request: JoinRequest,
+        unique: Uuid,
+        token: Token,
+    ) {
         let name = request.instance_id.as_deref().unwrap_or(&request.client_id);
         let id: MemberId = Arc::from(format!("{name}-{}", hyphenated(unique)));
         match &request.instance_id {
             Some(instance_id) if self.statics.contains_key(instance_id) => {
-                self.rejoin_static(turn, request, &id, token);
+                self.rejoin_static(context, request, &id, token);
             }
             None if request.require_known_member_id => {
-                let error = if self.pending.len() < turn.config.max_pending_members {
+                let error = if self.pending.len() < context.config.max_pending_members {
                     let timeout_ms = i64::from(request.session_timeout_ms);
-                    self.add_pending(turn, id.clone(), timeout_ms);
+                    self.add_pending(context, id.clone(), timeout_ms);
                     ErrorCode::MemberIdRequired
                 } else {
                     ErrorCode::GroupMaxSizeReached
                 };
-                turn.effects.joins.push((token, JoinReply::refused(error, &*id)));
+                context.effects.joins.push((token, JoinReply::refused(error, &*id)));
             }
-            _ => self.add_and_rebalance(turn, &id, request, token),
+            _ => self.add_and_rebalance(context, &id, request, token),
         }
     }
 
-    fn join_known(&mut self, turn: &mut Turn<'_>, request: JoinRequest, token: Token) {
+    fn join_known(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        request: JoinRequest,
+        token: Token,
+    ) {
         let id: MemberId = Arc::from(request.member_id.as_str());
-        if request.instance_id.is_none() && self.remove_pending(turn, &id) {
-            return self.add_and_rebalance(turn, &id, request, token);
+        if request.instance_id.is_none() && self.remove_pending(context, &id) {
+            return self.add_and_rebalance(context, &id, request, token);
         }
         if let Err(error) = self.validate_member(&id, request.instance_id.as_deref()) {
-            turn.effects.joins.push((token, JoinReply::refused(error, &*id)));
+            context.effects.joins.push((token, JoinReply::refused(error, &*id)));
             return;
         }
-        let says_the_same =
+        let is_unchanged =
             self.members.get(&id).is_some_and(|member| member.protocols == request.protocols);
         let leads = self.leader.as_ref() == Some(&id);
         let reply = match self.state {
             // It may not have got the answer to its first request.
-            GroupState::CompletingRebalance if says_the_same => self.join_reply(&id),
-            GroupState::Stable if says_the_same && !leads => self.join_reply(&id),
+            GroupState::CompletingRebalance if is_unchanged => self.join_reply(&id),
+            GroupState::Stable if is_unchanged && !leads => self.join_reply(&id),
             GroupState::Empty | GroupState::Dead => {
                 JoinReply::refused(ErrorCode::UnknownMemberId, &*id)
             }
             _ => {
                 let reason = request.reason.clone();
-                self.update(turn, &id, request, token);
-                return self.rebalance_or_complete(turn, reason.as_deref().unwrap_or("rejoin"));
+                self.update(context, &id, request, token);
+                return self.rebalance_or_complete(context, reason.as_deref().unwrap_or("rejoin"));
             }
         };
-        turn.effects.joins.push((token, reply));
+        context.effects.joins.push((token, reply));
     }
 
     fn add_and_rebalance(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &MemberId,
         request: JoinRequest,
         token: Token,
@@ -125,17 +136,17 @@ impl ClassicGroup {
         }
         let reason = request.reason.clone();
         self.insert(id.clone(), Member::joining(request));
-        self.park_join(turn, id, token);
+        self.park_join(context, id, token);
         // It cannot send heartbeats while it is parked, and a client that went away cannot be told
         // from one that waits: those that wait for long have to ask again.
-        self.renew_session_for(turn, id, turn.config.new_member_join_timeout_ms);
-        self.rebalance_or_complete(turn, reason.as_deref().unwrap_or("new member"));
+        self.renew_session_for(context, id, context.config.new_member_join_timeout_ms);
+        self.rebalance_or_complete(context, reason.as_deref().unwrap_or("new member"));
     }
 
     /// A static member is back, without the id it had.
     fn rejoin_static(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: JoinRequest,
         id: &MemberId,
         token: Token,
@@ -143,14 +154,14 @@ impl ClassicGroup {
         let leader_before = self.leader.clone();
         let supports_skip = request.supports_skip_assignment;
         let instance_id = request.instance_id.clone().unwrap_or_default();
-        self.replace_static(turn, &instance_id, id);
-        self.update(turn, id, request, token);
-        self.renew_session(turn, id);
+        self.replace_static(context, &instance_id, id);
+        self.update(context, id, request, token);
+        self.renew_session(context, id);
         match self.state {
             GroupState::Stable if self.protocol == self.select_protocol() => {
                 self.subscribed = self.compute_subscribed();
-                if let Err(error) = self.persist(turn) {
-                    return self.answer_join(turn, id, JoinReply::refused(error, ""));
+                if let Err(error) = self.persist(context) {
+                    return self.reply_to_join(context, id, JoinReply::refused(error, ""));
                 }
                 // Nothing else changes: the member takes up the assignment it had. A leader of
                 // old would compute a new one, so it is not told that it leads.
@@ -161,13 +172,13 @@ impl ClassicGroup {
                     reply.members.clear();
                     reply.leader = leader_before.as_deref().unwrap_or_default().to_owned();
                 }
-                self.answer_join(turn, id, reply);
+                self.reply_to_join(context, id, reply);
             }
             // The leader may be computing with the id of before.
             GroupState::Stable | GroupState::CompletingRebalance => {
-                self.prepare_rebalance(turn, "a static member rejoined");
+                self.prepare_rebalance(context, "a static member rejoined");
             }
-            _ => self.complete_if_all_joined(turn),
+            _ => self.complete_if_all_joined(context),
         }
     }
 
@@ -187,7 +198,12 @@ impl ClassicGroup {
     }
 
     /// A member asks for its assignment; the leader brings all.
-    pub(crate) fn sync(&mut self, turn: &mut Turn<'_>, request: SyncRequest, token: Token) {
+    pub(crate) fn sync(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        request: SyncRequest,
+        token: Token,
+    ) {
         let refused = match self.validate_sync(&request) {
             Err(error) => Some(error),
             Ok(()) => match self.state {
@@ -197,7 +213,7 @@ impl ClassicGroup {
             },
         };
         if let Some(error) = refused {
-            turn.effects.syncs.push((token, SyncReply::refused(error)));
+            context.effects.syncs.push((token, SyncReply::refused(error)));
             return;
         }
         let Some((id, _)) = self.members.get_key_value(request.member_id.as_str()) else {
@@ -220,12 +236,12 @@ impl ClassicGroup {
         {
             // The client has most likely given up on the older one.
             let reply = SyncReply::refused(ErrorCode::RebalanceInProgress);
-            turn.effects.syncs.push((older, reply));
+            context.effects.syncs.push((older, reply));
         }
         if self.state == GroupState::Stable {
-            self.answer_sync(turn, &id, ErrorCode::None);
+            self.reply_to_sync(context, &id, ErrorCode::None);
         } else if self.leader.as_ref() == Some(&id) {
-            self.assign(turn, request.assignments);
+            self.assign(context, request.assignments);
         }
     }
 
@@ -246,30 +262,34 @@ impl ClassicGroup {
     }
 
     /// The leader's assignment goes to the log, and to everybody who waits for it.
-    fn assign(&mut self, turn: &mut Turn<'_>, assignments: Vec<(String, Bytes)>) {
+    fn assign(&mut self, context: &mut DecisionContext<'_>, assignments: Vec<(String, Bytes)>) {
         let mut assignments: HashMap<String, Bytes> = assignments.into_iter().collect();
         for (id, member) in &mut self.members {
             // Cut loose from the request's frame.
             let assignment = assignments.remove(&**id).unwrap_or_default();
             member.assignment = Bytes::copy_from_slice(&assignment);
         }
-        self.enter(GroupState::Stable, turn);
-        if let Err(error) = self.persist(turn) {
-            self.reset_assignments(turn, error);
-            return self.prepare_rebalance(turn, "the assignment could not be stored");
+        self.enter(GroupState::Stable, context);
+        if let Err(error) = self.persist(context) {
+            self.reset_assignments(context, error);
+            return self.prepare_rebalance(context, "the assignment could not be stored");
         }
-        self.answer_syncs(turn, ErrorCode::None);
+        self.reply_to_syncs(context, ErrorCode::None);
     }
 
     /// Nobody has anything any more, and who waits for an assignment gets an error.
-    pub(super) fn reset_assignments(&mut self, turn: &mut Turn<'_>, error: ErrorCode) {
+    pub(super) fn reset_assignments(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        error: ErrorCode,
+    ) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
         }
-        self.answer_syncs(turn, error);
+        self.reply_to_syncs(context, error);
     }
 
-    fn answer_syncs(&mut self, turn: &mut Turn<'_>, error: ErrorCode) {
+    fn reply_to_syncs(&mut self, context: &mut DecisionContext<'_>, error: ErrorCode) {
         let waiting: Vec<MemberId> = self
             .members
             .iter()
@@ -277,12 +297,17 @@ impl ClassicGroup {
             .map(|(id, _)| id.clone())
             .collect();
         for id in waiting {
-            self.answer_sync(turn, &id, error);
+            self.reply_to_sync(context, &id, error);
         }
     }
 
     /// Answers a parked SyncGroup; the member has to show from now on that it lives.
-    fn answer_sync(&mut self, turn: &mut Turn<'_>, id: &MemberId, error: ErrorCode) {
+    fn reply_to_sync(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        id: &MemberId,
+        error: ErrorCode,
+    ) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
@@ -295,14 +320,14 @@ impl ClassicGroup {
             protocol: self.protocol.clone(),
             assignment: member.assignment.clone(),
         };
-        turn.effects.syncs.push((token, reply));
-        self.renew_session(turn, id);
+        context.effects.syncs.push((token, reply));
+        self.renew_session(context, id);
     }
 
     /// A member says that it lives.
     pub(crate) fn heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &HeartbeatRequest,
     ) -> ErrorCode {
         let member_id = &request.member_id;
@@ -315,11 +340,11 @@ impl ClassicGroup {
         match self.state {
             GroupState::Empty | GroupState::Dead => ErrorCode::UnknownMemberId,
             GroupState::PreparingRebalance => {
-                self.renew_session(turn, member_id);
+                self.renew_session(context, member_id);
                 ErrorCode::RebalanceInProgress
             }
             GroupState::CompletingRebalance | GroupState::Stable => {
-                self.renew_session(turn, member_id);
+                self.renew_session(context, member_id);
                 ErrorCode::None
             }
         }
@@ -328,33 +353,37 @@ impl ClassicGroup {
     /// Members go; the rest shares anew once.
     pub(crate) fn leave(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         members: Vec<LeavingMember>,
     ) -> Vec<LeftMember> {
         let before = self.members.len();
         let left: Vec<LeftMember> = members
             .into_iter()
             .map(|member| {
-                let error = self.leave_one(turn, &member).err().unwrap_or(ErrorCode::None);
+                let error = self.leave_one(context, &member).err().unwrap_or(ErrorCode::None);
                 LeftMember { member_id: member.member_id, instance_id: member.instance_id, error }
             })
             .collect();
         if self.members.len() < before {
-            self.after_departure(turn, "members left");
+            self.after_departure(context, "members left");
         } else {
             // Who had only an id was waited for by a rebalance at most.
-            self.complete_if_all_joined(turn);
+            self.complete_if_all_joined(context);
         }
         left
     }
 
-    fn leave_one(&mut self, turn: &mut Turn<'_>, member: &LeavingMember) -> Result<(), ErrorCode> {
+    fn leave_one(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        member: &LeavingMember,
+    ) -> Result<(), ErrorCode> {
         let instance_id = member.instance_id.as_deref();
         let id = if member.member_id.is_empty() {
             // An administrator removes a static member whatever its id is.
             let holder = instance_id.and_then(|instance_id| self.statics.get(instance_id));
             holder.cloned().ok_or(ErrorCode::UnknownMemberId)?
-        } else if self.remove_pending(turn, &member.member_id) {
+        } else if self.remove_pending(context, &member.member_id) {
             return Ok(());
         } else {
             self.validate_member(&member.member_id, instance_id)?;
@@ -362,7 +391,7 @@ impl ClassicGroup {
         };
         let reason = member.reason.as_deref().unwrap_or("none given");
         tracing::info!(group = &*self.id, member = &*id, reason, "member left the group");
-        self.expel(turn, &id);
+        self.remove_member(context, &id);
         Ok(())
     }
 
@@ -372,12 +401,12 @@ impl ClassicGroup {
     /// The code for every partition of the request.
     pub(crate) fn admit_commit(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &CommitRequest,
     ) -> Result<(), ErrorCode> {
         self.validate_commit(request)?;
         if matches!(self.state, GroupState::Stable | GroupState::PreparingRebalance) {
-            self.renew_session(turn, &request.member_id);
+            self.renew_session(context, &request.member_id);
         }
         Ok(())
     }
@@ -390,8 +419,8 @@ impl ClassicGroup {
     ) -> Result<(), ErrorCode> {
         let instance_id = request.instance_id.as_deref();
         let is_empty = self.state == GroupState::Empty;
-        let names_nobody = request.member_id.is_empty() && instance_id.is_none();
-        if request.generation < 0 && (is_empty || names_nobody) {
+        let names_no_member = request.member_id.is_empty() && instance_id.is_none();
+        if request.generation < 0 && (is_empty || names_no_member) {
             return Ok(());
         }
         self.validate_member(&request.member_id, instance_id)?;

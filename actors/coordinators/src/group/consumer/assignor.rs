@@ -24,7 +24,7 @@ pub enum Assignor {
 
 /// A member as an assignor sees it.
 #[derive(Debug, Clone)]
-pub(crate) struct Claimant {
+pub(crate) struct Subscriber {
     pub(crate) id: MemberId,
     pub(crate) instance_id: Option<String>,
     /// The topics it reads; all are there.
@@ -55,7 +55,7 @@ impl Assignor {
     /// somebody reads goes to one of its readers. `partition_count` says how many a topic has.
     pub(crate) fn assign(
         self,
-        members: &[Claimant],
+        members: &[Subscriber],
         partition_count: impl Fn(TopicId) -> PartitionId,
     ) -> Vec<Partitions> {
         match self {
@@ -66,7 +66,7 @@ impl Assignor {
 }
 
 /// The members that read each topic, by their place in `members`.
-fn readers(members: &[Claimant]) -> std::collections::BTreeMap<TopicId, Vec<usize>> {
+fn readers(members: &[Subscriber]) -> std::collections::BTreeMap<TopicId, Vec<usize>> {
     let mut readers = std::collections::BTreeMap::<_, Vec<usize>>::new();
     for (place, member) in members.iter().enumerate() {
         for topic in &*member.topics {

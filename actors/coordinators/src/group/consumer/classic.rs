@@ -23,7 +23,7 @@ use super::partitions::{Partitions, held_since, without_epochs};
 use super::{ConsumerGroup, ConsumerRecord};
 use crate::coordinators::record::versioned;
 use crate::group::classic::{CONSUMER, ClassicGroup, MemberId};
-use crate::group::context::{Token, Turn};
+use crate::group::context::{DecisionContext, Token};
 use crate::group::managed::ManagedGroup;
 use crate::group::member::Member as ClassicMember;
 use crate::group::message::{HeartbeatRequest, JoinReply, JoinRequest, SyncReply, SyncRequest};
@@ -36,24 +36,24 @@ impl ConsumerGroup {
     /// JoinGroup. `request` has passed [`crate::group::member::tidy`].
     pub(crate) fn join(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: JoinRequest,
         unique: Uuid,
         token: Token,
     ) {
         let requested_id = request.member_id.clone();
-        let joined = self.join_now(turn, request, unique);
+        let joined = self.join_now(context, request, unique);
         let reply = joined.unwrap_or_else(|error| JoinReply::refused(error, requested_id));
-        turn.effects.joins.push((token, reply));
+        context.effects.joins.push((token, reply));
     }
 
     fn join_now(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: JoinRequest,
         unique: Uuid,
     ) -> Result<JoinReply, ErrorCode> {
-        let policy = turn.config.consumer.migration;
+        let policy = context.config.consumer.migration;
         let names = request.protocols.iter().map(|(name, _)| &**name);
         if !(policy.upgrade || policy.downgrade)
             || request.protocol_type != CONSUMER
@@ -71,7 +71,7 @@ impl ConsumerGroup {
         };
         let is_replacement = (request.instance_id.as_ref())
             .is_some_and(|instance_id| self.statics.contains_key(instance_id));
-        if self.members.len() >= turn.config.consumer.max_size
+        if self.members.len() >= context.config.consumer.max_size
             && !is_replacement
             && !self.members.contains_key(&*member_id)
         {
@@ -80,8 +80,8 @@ impl ConsumerGroup {
         if is_new && request.instance_id.is_none() && request.require_known_member_id {
             return Ok(JoinReply::refused(ErrorCode::MemberIdRequired, member_id));
         }
-        let id = self.admit_classic(turn, &member_id, request.instance_id.as_deref(), is_new)?;
-        let owned = named_partitions(turn, &reported);
+        let id = self.admit_classic(context, &member_id, request.instance_id.as_deref(), is_new)?;
+        let owned = named_partitions(context, &reported);
         let new_metadata = Subscription {
             instance_id: request.instance_id,
             rack_id: reported.rack_id.filter(|rack| !rack.is_empty()),
@@ -96,13 +96,13 @@ impl ConsumerGroup {
                 protocols: request.protocols,
             }),
         };
-        let topics_changed = self.subscribe(turn, &id, new_metadata)?;
-        self.renew_session(turn, &id);
-        self.follow_metadata(turn, topics_changed)?;
-        self.update_target(turn)?;
-        self.advance_consumer(turn, &id, topics_changed, Some(&owned))?;
+        let topics_changed = self.subscribe(context, &id, new_metadata)?;
+        self.renew_session(context, &id);
+        self.follow_metadata(context, topics_changed)?;
+        self.update_target(context)?;
+        self.advance_consumer(context, &id, topics_changed, Some(&owned))?;
         // The member must send SyncGroup within its rebalance timeout.
-        self.await_step(turn, &id);
+        self.await_step(context, &id);
         let member = self.members.get(&id).ok_or(ErrorCode::UnknownMemberId)?;
         Ok(JoinReply {
             error: ErrorCode::None,
@@ -126,7 +126,7 @@ impl ConsumerGroup {
 
     fn admit_classic(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         member_id: &str,
         instance_id: Option<&str>,
         is_new: bool,
@@ -138,19 +138,24 @@ impl ConsumerGroup {
             return self.identify(member_id, Some(instance_id));
         }
         if let Some(holder) = self.statics.get(instance_id).cloned() {
-            self.replace(turn, &holder, member_id)?;
+            self.replace(context, &holder, member_id)?;
         }
         Ok(self.member_id(member_id))
     }
 
-    pub(crate) fn sync(&mut self, turn: &mut Turn<'_>, request: &SyncRequest, token: Token) {
-        let reply = self.sync_now(turn, request).unwrap_or_else(SyncReply::refused);
-        turn.effects.syncs.push((token, reply));
+    pub(crate) fn sync(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        request: &SyncRequest,
+        token: Token,
+    ) {
+        let reply = self.sync_now(context, request).unwrap_or_else(SyncReply::refused);
+        context.effects.syncs.push((token, reply));
     }
 
     fn sync_now(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &SyncRequest,
     ) -> Result<SyncReply, ErrorCode> {
         let (member_id, instance_id) = (&*request.member_id, request.instance_id.as_deref());
@@ -168,12 +173,12 @@ impl ConsumerGroup {
         // A member with partitions to revoke needs this assignment first, and rejoins after revoking them.
         let current = &member.current;
         if self.target_epoch > current.epoch && current.state != MemberState::UnrevokedPartitions {
-            self.await_rejoin(turn, &id);
+            self.await_rejoin(context, &id);
             return Err(ErrorCode::RebalanceInProgress);
         }
-        let assignment = assignment(turn.image, &without_epochs(&current.assigned), member);
+        let assignment = assignment(context.image, &without_epochs(&current.assigned), member);
         self.step_is_taken(&id);
-        self.renew_session(turn, &id);
+        self.renew_session(context, &id);
         Ok(SyncReply {
             error: ErrorCode::None,
             protocol_type: request.protocol_type.clone(),
@@ -184,7 +189,7 @@ impl ConsumerGroup {
 
     pub(crate) fn classic_heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &HeartbeatRequest,
     ) -> ErrorCode {
         let instance_id = request.instance_id.as_deref();
@@ -194,13 +199,13 @@ impl ConsumerGroup {
             Ok(id) => id,
             Err(error) => return error,
         };
-        self.renew_session(turn, &id);
+        self.renew_session(context, &id);
         // If all members are classic, no other request recomputes the target after a member leaves. The next heartbeat
         // retries a failure.
-        let _ = self.follow_metadata(turn, false);
-        let _ = self.update_target(turn);
+        let _ = self.follow_metadata(context, false);
+        let _ = self.update_target(context);
         if self.members.get(&id).is_some_and(|member| self.must_rejoin(&id, member)) {
-            self.await_rejoin(turn, &id);
+            self.await_rejoin(context, &id);
             return ErrorCode::RebalanceInProgress;
         }
         ErrorCode::None
@@ -220,10 +225,10 @@ impl ConsumerGroup {
         }
     }
 
-    fn await_rejoin(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+    fn await_rejoin(&mut self, context: &mut DecisionContext<'_>, id: &MemberId) {
         let member = self.members.get(id);
         if member.is_some_and(|member| !member.rebalance.is_set()) {
-            self.await_step(turn, id);
+            self.await_step(context, id);
         }
     }
 
@@ -271,13 +276,17 @@ impl ConsumerGroup {
     }
 
     /// Creates a group by writing and applying these records.
-    pub(crate) fn begin(id: Arc<str>, turn: &mut Turn<'_>, records: Vec<ConsumerRecord>) -> Self {
+    pub(crate) fn begin(
+        id: Arc<str>,
+        context: &mut DecisionContext<'_>,
+        records: Vec<ConsumerRecord>,
+    ) -> Self {
         let mut group = Self::new(id);
         for record in records {
             // Each record fits, because the whole classic group fitted in one.
-            let _ = group.write(turn, record);
+            let _ = group.write(context, record);
         }
-        group.loaded(turn);
+        group.loaded(context);
         group
     }
 
@@ -291,7 +300,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the record value of a classic group with the same members. That group rebalances when it is loaded.
-    pub(crate) fn downgraded(&self, turn: &Turn<'_>) -> GroupMetadataValue {
+    pub(crate) fn downgraded(&self, context: &DecisionContext<'_>) -> GroupMetadataValue {
         let classic = || self.members.values().filter_map(|m| m.subscription.classic.as_ref());
         let known = |name: &str| {
             classic().all(|client| client.protocols.iter().any(|(other, _)| other == name))
@@ -311,7 +320,7 @@ impl ConsumerGroup {
                 rebalance_timeout: member.subscription.rebalance_timeout_ms,
                 session_timeout: client.session_timeout_ms,
                 subscription: metadata.map(|(_, metadata)| metadata).unwrap_or_default(),
-                assignment: assignment(turn.image, &member.target, member),
+                assignment: assignment(context.image, &member.target, member),
                 ..MemberMetadata::default()
             }
         });
@@ -322,7 +331,7 @@ impl ConsumerGroup {
             generation: self.target_epoch,
             protocol: Some(protocol),
             leader: None,
-            current_state_timestamp: turn.now.wall_ms,
+            current_state_timestamp: context.now.wall_ms,
             members,
             ..GroupMetadataValue::default()
         }
@@ -346,9 +355,12 @@ fn subscription(metadata: &bytes::Bytes) -> Option<ConsumerProtocolSubscription>
     ConsumerProtocolSubscription::decode(&mut Decoder::new(metadata), version).ok()
 }
 
-fn named_partitions(turn: &Turn<'_>, reported: &ConsumerProtocolSubscription) -> Partitions {
+fn named_partitions(
+    context: &DecisionContext<'_>,
+    reported: &ConsumerProtocolSubscription,
+) -> Partitions {
     let topics = reported.owned_partitions.iter().filter_map(|owned| {
-        let topic = turn.image.topic(&owned.topic)?;
+        let topic = context.image.topic(&owned.topic)?;
         Some((topic.id, owned.partitions.iter().copied().collect()))
     });
     topics.collect()

@@ -12,14 +12,14 @@ use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, TopicId};
 use odeon_schema::group::ConsumerGroupRegularExpressionValue;
 
-use super::assignor::Claimant;
+use super::assignor::Subscriber;
 use super::hash::group_hash;
 use super::member::Subscription;
 use super::partitions::{Partitions, listed};
 use super::{Assignor, ConsumerGroup, ConsumerGroupConfig, ConsumerRecord};
 use crate::group::classic::MemberId;
 use crate::group::config::GroupConfig;
-use crate::group::context::Turn;
+use crate::group::context::DecisionContext;
 use crate::group::member::NAME_MAX_BYTES;
 use crate::group::message::{
     ConsumerHeartbeatReply, ConsumerHeartbeatRequest, JOINING, LEAVING_FOR_NOW, TopicFilter,
@@ -76,11 +76,11 @@ impl ConsumerGroup {
     /// `GROUP_MAX_SIZE_REACHED`; `UNKNOWN_SERVER_ERROR` for a subscription too large for the log.
     pub(crate) fn heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &ConsumerHeartbeatRequest,
     ) -> Result<ConsumerHeartbeatReply, ErrorCode> {
-        let max_size = turn.config.consumer.max_size;
-        let id = self.admit(turn, &sender(request), max_size)?;
+        let max_size = context.config.consumer.max_size;
+        let id = self.admit(context, &sender(request), max_size)?;
         let new_metadata = match self.members.get(&id) {
             Some(member) => member.subscription.updated(request),
             None => {
@@ -88,25 +88,25 @@ impl ConsumerGroup {
             }
         };
         let mut topics_changed = match new_metadata {
-            Some(new_metadata) => self.subscribe(turn, &id, new_metadata)?,
+            Some(new_metadata) => self.subscribe(context, &id, new_metadata)?,
             None => false,
         };
         // The member needs a session timeout even if a later step fails.
-        self.renew_session(turn, &id);
-        topics_changed |= self.resolve_patterns(turn, &id, &request.may_describe)?;
-        self.follow_metadata(turn, topics_changed)?;
-        self.update_target(turn)?;
-        let moved = self.advance_consumer(turn, &id, topics_changed, request.owned.as_ref())?;
+        self.renew_session(context, &id);
+        topics_changed |= self.resolve_patterns(context, &id, &request.may_describe)?;
+        self.follow_metadata(context, topics_changed)?;
+        self.update_target(context)?;
+        let moved = self.advance_consumer(context, &id, topics_changed, request.owned.as_ref())?;
         let is_full_request = request.rebalance_timeout_ms.is_some()
             && (request.topics.is_some() || request.pattern.is_some())
             && request.owned.is_some();
         let shows_assignment = moved || is_full_request || request.member_epoch == JOINING;
-        self.reply(turn, &id, shows_assignment)
+        self.reply(context, &id, shows_assignment)
     }
 
     fn reply(
         &self,
-        turn: &Turn<'_>,
+        context: &DecisionContext<'_>,
         id: &MemberId,
         shows_assignment: bool,
     ) -> Result<ConsumerHeartbeatReply, ErrorCode> {
@@ -117,7 +117,7 @@ impl ConsumerGroup {
         Ok(ConsumerHeartbeatReply {
             member_id: id.to_string(),
             member_epoch: current.epoch,
-            heartbeat_interval_ms: self.heartbeat_interval_ms(turn, member),
+            heartbeat_interval_ms: self.heartbeat_interval_ms(context, member),
             assignment: shows_assignment.then(assigned),
         })
     }
@@ -125,16 +125,16 @@ impl ConsumerGroup {
     /// Stores a member's metadata, and returns whether its subscription changed.
     pub(super) fn subscribe(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &MemberId,
         new_metadata: Subscription,
     ) -> Result<bool, ErrorCode> {
         let known = self.members.get(id).map(|member| &member.subscription);
         let topics_changed =
             !known.unwrap_or(&Subscription::default()).has_same_topics(&new_metadata);
-        self.write(turn, ConsumerRecord::member(id, new_metadata))?;
+        self.write(context, ConsumerRecord::member(id, new_metadata))?;
         if topics_changed {
-            self.forget_unused_patterns(turn);
+            self.forget_unused_patterns(context);
         }
         Ok(topics_changed)
     }
@@ -145,10 +145,10 @@ impl ConsumerGroup {
     /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`.
     pub(crate) fn leave(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &ConsumerHeartbeatRequest,
     ) -> Result<ConsumerHeartbeatReply, ErrorCode> {
-        self.depart(turn, &sender(request))?;
+        self.depart(context, &sender(request))?;
         Ok(ConsumerHeartbeatReply {
             member_id: request.member_id.clone(),
             member_epoch: request.member_epoch,
@@ -161,13 +161,13 @@ impl ConsumerGroup {
     /// topics changed.
     pub(super) fn resolve_patterns(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &MemberId,
         may_describe: &TopicFilter,
     ) -> Result<bool, ErrorCode> {
-        let version = i64::try_from(turn.image.position().index).unwrap_or(i64::MAX);
+        let version = i64::try_from(context.image.position().index).unwrap_or(i64::MAX);
         let (now_ms, max_age_ms) =
-            (turn.now.wall_ms, turn.config.consumer.pattern_refresh_interval_ms);
+            (context.now.wall_ms, context.config.consumer.pattern_refresh_interval_ms);
         let own = self.members.get(id).and_then(|member| member.subscription.pattern.clone());
         let stale = self.protocol.patterns.iter().filter(|(_, known)| {
             let age_ms = now_ms.saturating_sub(known.timestamp_ms);
@@ -177,7 +177,7 @@ impl ConsumerGroup {
         due.extend(own.filter(|own| !self.protocol.patterns.contains_key(own)));
         let mut changed = false;
         for pattern in due {
-            let topics = matching(turn.image, &pattern, may_describe);
+            let topics = matching(context.image, &pattern, may_describe);
             match self.protocol.patterns.get_mut(&pattern) {
                 Some(known) if known.topics == topics => {
                     (known.version, known.timestamp_ms) = (version, now_ms);
@@ -189,7 +189,7 @@ impl ConsumerGroup {
                         timestamp: now_ms,
                         ..Default::default()
                     };
-                    self.write(turn, ConsumerRecord::Pattern(pattern, Some(value)))?;
+                    self.write(context, ConsumerRecord::Pattern(pattern, Some(value)))?;
                     changed = true;
                 }
             }
@@ -198,7 +198,7 @@ impl ConsumerGroup {
     }
 
     /// Deletes the resolved patterns that no member subscribes to.
-    pub(super) fn forget_unused_patterns(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn forget_unused_patterns(&mut self, context: &mut DecisionContext<'_>) {
         if self.protocol.patterns.is_empty() {
             return;
         }
@@ -207,23 +207,23 @@ impl ConsumerGroup {
             members.filter_map(|member| member.subscription.pattern.as_ref()).collect();
         let unused = self.protocol.patterns.keys().filter(|pattern| !used.contains(pattern));
         for pattern in unused.cloned().collect::<Vec<_>>() {
-            let _ = self.write(turn, ConsumerRecord::Pattern(pattern, None));
+            let _ = self.write(context, ConsumerRecord::Pattern(pattern, None));
         }
     }
 
     /// Starts a new epoch if a subscription or the metadata of a subscribed topic has changed.
     pub(super) fn follow_metadata(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         topics_changed: bool,
     ) -> Result<(), ErrorCode> {
-        let position = turn.image.position();
+        let position = context.image.position();
         let is_seen = self.seen.replace(position) == Some(position);
         if !is_seen {
-            self.timing = turn.config.consumer.timing(turn.image, &self.id);
+            self.timing = context.config.consumer.timing(context.image, &self.id);
         }
-        if topics_changed || (!is_seen && self.hash(turn.image) != self.metadata_hash) {
-            self.begin_epoch(turn)?;
+        if topics_changed || (!is_seen && self.hash(context.image) != self.metadata_hash) {
+            self.begin_epoch(context)?;
         }
         Ok(())
     }
@@ -233,28 +233,34 @@ impl ConsumerGroup {
     }
 
     /// Starts a new epoch, which needs a new target.
-    pub(super) fn begin_epoch(&mut self, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
+    pub(super) fn begin_epoch(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+    ) -> Result<(), ErrorCode> {
         let epoch = self.epoch.saturating_add(1);
-        let hash = self.hash(turn.image);
+        let hash = self.hash(context.image);
         tracing::debug!(group = &*self.id, epoch, "group started a new epoch");
-        self.write(turn, ConsumerRecord::epoch(epoch, hash))
+        self.write(context, ConsumerRecord::epoch(epoch, hash))
     }
 
     /// Computes the target if it is due.
-    pub(super) fn update_target(&mut self, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
-        if !self.is_target_due(turn) {
+    pub(super) fn update_target(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+    ) -> Result<(), ErrorCode> {
+        if !self.is_target_due(context) {
             return Ok(());
         }
-        let members = self.claimants(turn.image);
+        let members = self.subscribers(context.image);
         let count =
-            |topic| turn.image.topic_by_id(topic).map_or(0, |topic| topic.partition_count());
-        let assignor = self.assignor(turn.config);
+            |topic| context.image.topic_by_id(topic).map_or(0, |topic| topic.partition_count());
+        let assignor = self.assignor(context.config);
         let targets = assignor.assign(&members, count);
-        self.store_target(turn, assignor.name(), &targets)
+        self.store_target(context, assignor.name(), &targets)
     }
 
     /// Returns the assignor's input for each member.
-    fn claimants(&self, image: &MetadataImage) -> Vec<Claimant> {
+    fn subscribers(&self, image: &MetadataImage) -> Vec<Subscriber> {
         // Members usually have equal subscriptions, so reuse the previous member's topic set.
         let mut last: Option<(&Subscription, Arc<BTreeSet<TopicId>>)> = None;
         let members = self.members.iter().map(|(id, member)| {
@@ -264,7 +270,7 @@ impl ConsumerGroup {
                 _ => Arc::new(self.topics_of(image, subscription)),
             };
             last = Some((subscription, topics.clone()));
-            Claimant {
+            Subscriber {
                 id: id.clone(),
                 instance_id: subscription.instance_id.clone(),
                 topics,
@@ -301,7 +307,7 @@ impl ConsumerGroup {
     /// Moves a member one step towards its target, and returns whether its assignment changed.
     pub(super) fn advance_consumer(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &MemberId,
         topics_changed: bool,
         reported: Option<&Partitions>,
@@ -310,8 +316,8 @@ impl ConsumerGroup {
         if member.current.is_stable_in(self.target_epoch) && !topics_changed {
             return Ok(false);
         }
-        let topics = self.topics_of(turn.image, &member.subscription);
-        self.advance(turn, id, Some(&topics), topics_changed, reported)
+        let topics = self.topics_of(context.image, &member.subscription);
+        self.advance(context, id, Some(&topics), topics_changed, reported)
     }
 }
 

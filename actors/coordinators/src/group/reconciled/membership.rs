@@ -7,7 +7,7 @@ use odeon_model::ErrorCode;
 use super::partitions::{Partitions, each};
 use super::{CurrentAssignment, Member, MemberMetadata, MemberState, Protocol, ReconciledGroup};
 use crate::group::classic::MemberId;
-use crate::group::context::Turn;
+use crate::group::context::DecisionContext;
 use crate::group::message::{JOINING, LEAVING, LEAVING_FOR_NOW, LeavingMember, LeftMember};
 use crate::group::timers::{TimerKey, TimerKind, Timers};
 
@@ -59,7 +59,7 @@ impl<P: Protocol> ReconciledGroup<P> {
     /// Validates the sender of a heartbeat. For a new member, the caller must then write its metadata.
     pub(crate) fn admit(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         sender: &Sender<'_, P::Key>,
         max_size: usize,
     ) -> Result<MemberId, ErrorCode> {
@@ -80,7 +80,7 @@ impl<P: Protocol> ReconciledGroup<P> {
             if !released {
                 return Err(ErrorCode::UnreleasedInstanceId);
             }
-            self.replace(turn, &holder, member_id)?;
+            self.replace(context, &holder, member_id)?;
         } else if !self.members.contains_key(member_id) && self.members.len() >= max_size {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
@@ -90,7 +90,7 @@ impl<P: Protocol> ReconciledGroup<P> {
     /// Gives a static member's assignment to its next incarnation.
     pub(crate) fn replace(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         old_id: &MemberId,
         new_id: &str,
     ) -> Result<(), ErrorCode> {
@@ -104,8 +104,8 @@ impl<P: Protocol> ReconciledGroup<P> {
             P::target_record(new_id, Some(&old.target)),
             P::current_record(new_id, Some(&current)),
         ];
-        self.forget(turn, old_id);
-        records.into_iter().try_for_each(|record| self.write(turn, record))
+        self.forget(context, old_id);
+        records.into_iter().try_for_each(|record| self.write(context, record))
     }
 
     /// Handles a leaving heartbeat. A static member that will return keeps its partitions until its session expires.
@@ -114,12 +114,12 @@ impl<P: Protocol> ReconciledGroup<P> {
     /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`.
     pub(crate) fn depart(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         sender: &Sender<'_, P::Key>,
     ) -> Result<(), ErrorCode> {
         let id = self.identify(sender.member_id, sender.instance_id)?;
         if sender.epoch == LEAVING {
-            self.remove(turn, std::slice::from_ref(&id), "leaves");
+            self.remove(context, std::slice::from_ref(&id), "leaves");
         } else if let Some(member) = self.members.get(&id) {
             let mut assigned = member.current.assigned.clone();
             for epoch in assigned.values_mut().flat_map(|indexes| indexes.values_mut()) {
@@ -131,43 +131,48 @@ impl<P: Protocol> ReconciledGroup<P> {
                 assigned,
                 ..CurrentAssignment::default()
             };
-            self.write(turn, P::current_record(&id, Some(&current)))?;
+            self.write(context, P::current_record(&id, Some(&current)))?;
             self.step_is_taken(&id);
         }
         Ok(())
     }
 
     /// Removes members, and starts one new group epoch.
-    pub(crate) fn remove(&mut self, turn: &mut Turn<'_>, ids: &[MemberId], reason: &str) {
+    pub(crate) fn remove(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        ids: &[MemberId],
+        reason: &str,
+    ) {
         if ids.is_empty() {
             return;
         }
         for id in ids {
             tracing::info!(group = &*self.id, member = &**id, reason, "member left the group");
-            self.forget(turn, id);
+            self.forget(context, id);
         }
-        P::members_removed(self, turn);
+        P::members_removed(self, context);
     }
 
     /// Deletes a member's records and timers.
-    fn forget(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
-        self.stop_timers(turn, id);
+    fn forget(&mut self, context: &mut DecisionContext<'_>, id: &MemberId) {
+        self.stop_timers(context, id);
         for record in
             [P::current_record(id, None), P::target_record(id, None), P::member_record(id, None)]
         {
-            let _ = self.write(turn, record);
+            let _ = self.write(context, record);
         }
     }
 
     /// Deletes all members, and then writes the group's own tombstones. The caller drops the group.
-    pub(crate) fn delete(&mut self, turn: &mut Turn<'_>, tombstones: Vec<P::Record>) {
+    pub(crate) fn delete(&mut self, context: &mut DecisionContext<'_>, tombstones: Vec<P::Record>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in &ids {
-            self.forget(turn, id);
+            self.forget(context, id);
         }
         if self.persisted {
             for record in tombstones {
-                let _ = self.write(turn, record);
+                let _ = self.write(context, record);
             }
             self.persisted = false;
         }
@@ -176,7 +181,7 @@ impl<P: Protocol> ReconciledGroup<P> {
     /// LeaveGroup, which administrators use for members of any protocol.
     pub(crate) fn leave_classic(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         members: Vec<LeavingMember>,
     ) -> Vec<LeftMember> {
         let mut leaving = Vec::new();
@@ -200,34 +205,34 @@ impl<P: Protocol> ReconciledGroup<P> {
         let left = left.collect();
         leaving.sort();
         leaving.dedup();
-        self.remove(turn, &leaving, "leaves");
+        self.remove(context, &leaving, "leaves");
         left
     }
 
     /// Restarts a member's session timeout.
-    pub(crate) fn renew_session(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+    pub(crate) fn renew_session(&mut self, context: &mut DecisionContext<'_>, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
         let classic = member.subscription.classic_session_timeout_ms();
         let timeout_ms = classic.unwrap_or(self.timing.session_timeout_ms);
-        let at_ms = turn.after_ms(i64::from(timeout_ms));
+        let at_ms = context.after_ms(i64::from(timeout_ms));
         let group = &self.id;
-        turn.timers.set(&mut member.session, at_ms, || TimerKey {
+        context.timers.set(&mut member.session, at_ms, || TimerKey {
             group: group.clone(),
             kind: TimerKind::Session(id.clone()),
         });
     }
 
     /// Starts a member's rebalance timeout.
-    pub(crate) fn await_step(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+    pub(crate) fn await_step(&mut self, context: &mut DecisionContext<'_>, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
         let timeout_ms = member.subscription.rebalance_timeout_ms();
-        let at_ms = turn.after_ms(i64::from(timeout_ms));
+        let at_ms = context.after_ms(i64::from(timeout_ms));
         let group = &self.id;
-        turn.timers.set(&mut member.rebalance, at_ms, || TimerKey {
+        context.timers.set(&mut member.rebalance, at_ms, || TimerKey {
             group: group.clone(),
             kind: TimerKind::Step(id.clone()),
         });
@@ -240,19 +245,19 @@ impl<P: Protocol> ReconciledGroup<P> {
         }
     }
 
-    pub(super) fn stop_timers(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+    pub(super) fn stop_timers(&mut self, context: &mut DecisionContext<'_>, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
         let key = |kind| TimerKey { group: self.id.clone(), kind };
         let session = key(TimerKind::Session(id.clone()));
         let step = key(TimerKind::Step(id.clone()));
-        turn.timers.cancel(&mut member.session, || session);
-        turn.timers.cancel(&mut member.rebalance, || step);
+        context.timers.cancel(&mut member.session, || session);
+        context.timers.cancel(&mut member.rebalance, || step);
     }
 
     /// Removes the member of a timer that is due, unless its deadline has moved.
-    pub(crate) fn expire_member(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
+    pub(crate) fn expire_member(&mut self, context: &mut DecisionContext<'_>, key: &TimerKey) {
         let (id, reason) = match &key.kind {
             TimerKind::Session(id) => (id, "session expired"),
             TimerKind::Step(id) => (id, "rebalance timeout expired"),
@@ -265,21 +270,21 @@ impl<P: Protocol> ReconciledGroup<P> {
             TimerKind::Session(_) => &mut member.session,
             _ => &mut member.rebalance,
         };
-        if turn.timers.is_over(deadline, turn.now.monotonic_ms, key) {
-            self.remove(turn, std::slice::from_ref(id), reason);
+        if context.timers.is_over(deadline, context.now.monotonic_ms, key) {
+            self.remove(context, std::slice::from_ref(id), reason);
         }
     }
 
     /// Starts the timeouts of all members after the group was loaded.
-    pub(crate) fn start_timers(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn start_timers(&mut self, context: &mut DecisionContext<'_>) {
         let revokes = |member: &Member<P>| {
             !member.is_classic() && member.current.state == MemberState::UnrevokedPartitions
         };
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in &ids {
-            self.renew_session(turn, id);
+            self.renew_session(context, id);
             if self.members.get(id).is_some_and(revokes) {
-                self.await_step(turn, id);
+                self.await_step(context, id);
             }
         }
     }

@@ -19,7 +19,7 @@ use odeon_model::ErrorCode;
 use super::partitions::{Held, Partitions};
 use super::{CurrentAssignment, MemberState, Protocol, ReconciledGroup};
 use crate::group::classic::MemberId;
-use crate::group::context::Turn;
+use crate::group::context::DecisionContext;
 
 impl<P: Protocol> ReconciledGroup<P> {
     /// Moves a member one step towards its target, and returns whether its assignment changed.
@@ -28,7 +28,7 @@ impl<P: Protocol> ReconciledGroup<P> {
     /// given when the subscription has changed. `reported` is what the member says that it owns.
     pub(crate) fn advance(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &MemberId,
         subscribed: Option<&BTreeSet<P::Key>>,
         subscription_changed: bool,
@@ -51,9 +51,9 @@ impl<P: Protocol> ReconciledGroup<P> {
         };
         let changed = next.assigned != member.current.assigned;
         let is_classic = member.is_classic();
-        self.write(turn, P::current_record(id, Some(&next)))?;
+        self.write(context, P::current_record(id, Some(&next)))?;
         if !is_classic && next.state == MemberState::UnrevokedPartitions {
-            self.await_step(turn, id);
+            self.await_step(context, id);
         } else if !is_classic {
             self.step_is_taken(id);
         }

@@ -13,13 +13,13 @@ use super::{
     MAX_GROUP_PARTITIONS, ShareGroup, ShareOffsets, ShareProgress, ShareRecord, ShareState,
     StartOffsets, StateReply, StateRequest, StateVersion,
 };
-use crate::group::context::Turn;
+use crate::group::context::DecisionContext;
 
 impl ShareGroup {
     /// Serves a partition's leader.
     pub(crate) fn serve_state(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         key: PartitionKey,
         request: StateRequest,
     ) -> StateReply {
@@ -36,7 +36,7 @@ impl ShareGroup {
                     sequence: 0,
                 };
                 let state = stored.state.clone();
-                self.store(turn, key, version, state.clone())?;
+                self.store(context, key, version, state.clone())?;
                 Ok(Some((version, state)))
             }
             StateRequest::Verify(version) => check_epochs(current, version).map(|()| None),
@@ -44,7 +44,7 @@ impl ShareGroup {
                 check_epochs(current, version)?;
                 // Otherwise this write, or a later one that includes it, has been applied.
                 if version.sequence.wrapping_sub(current.sequence) > 0 {
-                    self.store(turn, key, version, state)?;
+                    self.store(context, key, version, state)?;
                 }
                 Ok(None)
             }
@@ -53,7 +53,7 @@ impl ShareGroup {
 
     fn store(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         key: PartitionKey,
         version: StateVersion,
         state: ShareState,
@@ -68,22 +68,22 @@ impl ShareGroup {
             );
             return Err(ErrorCode::UnknownServerError);
         }
-        self.write(turn, ShareRecord::State(key, Some(StoredState { version, state })))
+        self.write(context, ShareRecord::State(key, Some(StoredState { version, state })))
     }
 
     /// Creates or replaces a state, and fences the leader that has loaded it.
     pub(super) fn replace_state(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         key: PartitionKey,
         state: ShareState,
     ) -> Result<(), ErrorCode> {
         if !self.persisted {
-            self.write(turn, ShareRecord::epoch(self.epoch, self.metadata_hash))?;
+            self.write(context, ShareRecord::epoch(self.epoch, self.metadata_hash))?;
         }
         let state_epoch =
             self.states.get(&key).map_or(0, |old| old.version.state_epoch.wrapping_add(1));
-        self.store(turn, key, StateVersion { leader_epoch: -1, state_epoch, sequence: 0 }, state)
+        self.store(context, key, StateVersion { leader_epoch: -1, state_epoch, sequence: 0 }, state)
     }
 
     fn has_topic(&self, id: TopicId) -> bool {
@@ -118,11 +118,11 @@ impl ShareGroup {
     /// Sets start offsets, and discards the state of the records after them.
     pub(crate) fn reset(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         offsets: &StartOffsets,
     ) -> Result<(), ErrorCode> {
         self.check_empty()?;
-        let image = turn.image;
+        let image = context.image;
         let topics = offsets.keys().filter_map(|(id, _)| Some(&*image.topic_by_id(*id)?.name));
         // The topics' other partitions need a state too, or they would later count as added ones.
         let mut states = self.missing_states(image, topics.collect())?;
@@ -130,13 +130,13 @@ impl ShareGroup {
         let existing =
             offsets.iter().filter(|((id, index), _)| image.partition_by_id(*id, *index).is_some());
         states.extend(existing.map(|(key, offset)| (*key, starting_at(*offset))));
-        states.into_iter().try_for_each(|(key, state)| self.replace_state(turn, key, state))
+        states.into_iter().try_for_each(|(key, state)| self.replace_state(context, key, state))
     }
 
     /// Stores a state from another cluster, unless the partition has a start offset. Returns whether it was stored.
     pub(crate) fn import(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         key: PartitionKey,
         state: ShareState,
     ) -> Result<bool, ErrorCode> {
@@ -145,36 +145,36 @@ impl ShareGroup {
             None if self.states.len() >= MAX_GROUP_PARTITIONS => {
                 Err(ErrorCode::GroupMaxSizeReached)
             }
-            _ => self.replace_state(turn, key, state).map(|()| true),
+            _ => self.replace_state(context, key, state).map(|()| true),
         }
     }
 
     /// Deletes the state of topics, and returns those that had one.
     pub(crate) fn delete_topics(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         mut topics: BTreeSet<TopicId>,
     ) -> Result<BTreeSet<TopicId>, ErrorCode> {
         self.check_empty()?;
         topics.retain(|id| self.has_topic(*id));
-        self.delete_state(turn, |id| topics.contains(&id));
+        self.delete_state(context, |id| topics.contains(&id));
         Ok(topics)
     }
 
     /// Deletes the state of topics that no longer exist.
-    pub(crate) fn delete_orphaned_state(&mut self, turn: &mut Turn<'_>) {
-        let image = turn.image;
-        self.delete_state(turn, |id| image.topic_by_id(id).is_none());
+    pub(crate) fn delete_orphaned_state(&mut self, context: &mut DecisionContext<'_>) {
+        let image = context.image;
+        self.delete_state(context, |id| image.topic_by_id(id).is_none());
     }
 
     pub(super) fn delete_state(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         is_deleted: impl Fn(TopicId) -> bool,
     ) {
         let keys: Vec<_> = self.states.keys().copied().filter(|(id, _)| is_deleted(*id)).collect();
         for key in keys {
-            self.write_tombstone(turn, ShareRecord::State(key, None));
+            self.write_tombstone(context, ShareRecord::State(key, None));
         }
     }
 

@@ -149,8 +149,8 @@ impl GroupHandle {
         topics: BTreeSet<TopicId>,
     ) -> Result<BTreeSet<TopicId>, ErrorCode> {
         self.decide(true, move |groups, now, effects| {
-            groups.with_share_group(&id, false, now, effects, |group, turn| {
-                group.delete_topics(turn, topics)
+            groups.with_share_group(&id, false, now, effects, |group, context| {
+                group.delete_topics(context, topics)
             })
         })
         .await
@@ -167,8 +167,8 @@ impl GroupHandle {
     ) -> Result<bool, ErrorCode> {
         self.decide(true, move |groups, now, effects| {
             groups.admit_writer(&key.group, None)?;
-            groups.with_share_group(&key.group, true, now, effects, |group, turn| {
-                group.import(turn, (key.topic_id, key.partition), state)
+            groups.with_share_group(&key.group, true, now, effects, |group, context| {
+                group.import(context, (key.topic_id, key.partition), state)
             })
         })
         .await

@@ -16,7 +16,7 @@ use odeon_schema::DecodeError;
 
 use super::{Group, Groups, check_group_id_length, mirrored_state};
 use crate::coordinators::{Marker, TransactionVersion};
-use crate::group::context::{Effects, Now, Turn};
+use crate::group::context::{DecisionContext, Effects, Now};
 use crate::group::message::{
     CommitPartition, CommitRequest, CommitTopic, FetchRequest, FetchedPartition, FetchedTopic,
     OffsetDeleteRequest, TopicErrors, TopicPartitions,
@@ -28,9 +28,9 @@ use crate::group::share::ShareOffsets;
 use crate::producer_ids::Producer;
 
 /// The maximum number of tombstones in one round of expiry.
-const EXPIRED_AT_ONCE: usize = 10_000;
+const MAX_EXPIRED_PER_ROUND: usize = 10_000;
 /// The delay before the next round, if one reached that limit.
-const EXPIRY_PAUSE_MS: i64 = 1_000;
+const EXPIRY_BACKOFF_MS: i64 = 1_000;
 /// A page ends with the group that reaches this number of groups and offsets. The coordinator serves its clients
 /// between pages.
 const PAGE_ENTRIES: usize = 2_000;
@@ -55,8 +55,8 @@ impl Groups {
             self.get_or_create(&request.group_id);
         }
         let id = request.group_id.clone();
-        self.with_group(&id, now, effects, |group, turn| {
-            group.admit_commit(turn, &request)?;
+        self.with_group(&id, now, effects, |group, context| {
+            group.admit_commit(context, &request)?;
             let expire_timestamp_ms = request
                 .retention_time_ms
                 .filter(|retention_ms| *retention_ms >= 0)
@@ -64,7 +64,9 @@ impl Groups {
             Ok(request
                 .topics
                 .iter()
-                .map(|topic| group.commit_topic(turn, &request, topic, expire_timestamp_ms, None))
+                .map(|topic| {
+                    group.commit_topic(context, &request, topic, expire_timestamp_ms, None)
+                })
                 .collect())
         })
         .unwrap_or(Err(ErrorCode::GroupIdNotFound))
@@ -115,7 +117,7 @@ impl Groups {
                 },
                 partitions: committed
                     .map(|(partition, offset)| {
-                        match require_stable && group.undecided.has(topic, *partition) {
+                        match require_stable && group.pending_offsets.has(topic, *partition) {
                             true => unstable(*partition),
                             false => fetched(*partition, Some(offset)),
                         }
@@ -137,13 +139,13 @@ impl Groups {
         effects: &mut Effects,
     ) -> Result<Vec<TopicErrors>, ErrorCode> {
         self.reject_share_group(&request.group_id)?;
-        self.with_group(&request.group_id, now, effects, |group, turn| {
+        self.with_group(&request.group_id, now, effects, |group, context| {
             let of_consumers = group.managed().is_some() || group.classic.is_consumer_group();
             if !group.is_empty() && !of_consumers {
                 return Err(ErrorCode::NonEmptyGroup);
             }
             let topics = request.topics.iter();
-            Ok(topics.map(|topic| group.delete_topic(turn, &request.group_id, topic)).collect())
+            Ok(topics.map(|topic| group.delete_topic(context, &request.group_id, topic)).collect())
         })
         .unwrap_or(Err(ErrorCode::GroupIdNotFound))
     }
@@ -152,16 +154,16 @@ impl Groups {
     pub fn topics_deleted(&mut self, now: Now, topics: &[String], effects: &mut Effects) {
         let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
         for id in ids {
-            self.with_group(&id, now, effects, |group, turn| {
+            self.with_group(&id, now, effects, |group, context| {
                 if let Some(share) = &mut group.share {
-                    share.delete_orphaned_state(turn);
+                    share.delete_orphaned_state(context);
                 }
                 for topic in topics {
-                    let now = turn.image.topic(topic).map(|topic| topic.id);
+                    let now = context.image.topic(topic).map(|topic| topic.id);
                     for partition in group.offsets.partitions(topic) {
                         let committed = group.offsets.get(topic, partition);
                         if committed.map(|committed| committed.topic_id) != now {
-                            group.forget(turn, &id, topic, partition);
+                            group.forget(context, &id, topic, partition);
                         }
                     }
                 }
@@ -173,16 +175,16 @@ impl Groups {
     pub(super) fn expire_offsets(&mut self, now: Now, effects: &mut Effects) {
         self.producers.expire(now.wall_ms);
         let before = effects.records.len();
-        let mut pause_ms = self.config.offsets_retention_check_interval_ms;
+        let mut wait_ms = self.config.offsets_retention_check_interval_ms;
         let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
         for id in ids {
-            if effects.records.len() - before >= EXPIRED_AT_ONCE {
-                pause_ms = pause_ms.min(EXPIRY_PAUSE_MS);
+            if effects.records.len() - before >= MAX_EXPIRED_PER_ROUND {
+                wait_ms = wait_ms.min(EXPIRY_BACKOFF_MS);
                 break;
             }
-            self.with_group(&id, now, effects, |group, turn| group.expire(turn, &id));
+            self.with_group(&id, now, effects, |group, context| group.expire(context, &id));
         }
-        self.next_expiry_ms = Some(now.monotonic_ms.saturating_add(pause_ms));
+        self.next_expiry_ms = Some(now.monotonic_ms.saturating_add(wait_ms));
     }
 
     /// Returns a verification guard if the producer's transaction is not open here yet. The caller must then verify the
@@ -214,11 +216,11 @@ impl Groups {
             self.get_or_create(&request.group_id);
         }
         let id = &*request.group_id;
-        let committed = self.with_group(id, now, effects, |group, turn| {
+        let committed = self.with_group(id, now, effects, |group, context| {
             group.admit_transactional_commit(request)?;
             let topics = request.topics.iter();
             Ok(topics
-                .map(|topic| group.commit_topic(turn, request, topic, None, Some(producer)))
+                .map(|topic| group.commit_topic(context, request, topic, None, Some(producer)))
                 .collect())
         });
         let committed = committed.unwrap_or(Err(ErrorCode::IllegalGeneration))?;
@@ -269,7 +271,7 @@ impl Groups {
             return Ok(false);
         };
         let found = self.get_or_create(&group);
-        found.undecided.set(producer.id, &topic, partition, offset);
+        found.pending_offsets.set(producer.id, &topic, partition, offset);
         self.charge_loaded(&group, key, value);
         self.producers.wrote(producer, &group.into(), now_ms);
         Ok(true)
@@ -288,7 +290,7 @@ impl Groups {
             let Some(group) = self.groups.get_mut(&id) else {
                 continue;
             };
-            for ((topic, partition), value) in group.undecided.end(producer.id, commit) {
+            for ((topic, partition), value) in group.pending_offsets.end(producer.id, commit) {
                 group.offsets.set(&topic, partition, Some(value));
             }
             self.forget_if_gone(&id);
@@ -330,14 +332,15 @@ impl Group {
     /// Commits a topic's offsets, in the producer's transaction if there is one.
     pub(super) fn commit_topic(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &CommitRequest,
         topic: &CommitTopic,
         expire_timestamp_ms: Option<i64>,
         producer: Option<Producer>,
     ) -> TopicErrors {
         let commit_one = |partition: &CommitPartition| {
-            let committed = self.commit_one(turn, request, topic, partition, expire_timestamp_ms);
+            let committed =
+                self.commit_one(context, request, topic, partition, expire_timestamp_ms);
             let committed = committed.map_err(|code| match producer {
                 Some(_) => transactional_error(code),
                 None => code,
@@ -345,7 +348,7 @@ impl Group {
             let error = committed.map(|value| match producer {
                 None => self.set_offset(&topic.topic, partition.partition, Some(value)),
                 Some(producer) => {
-                    self.undecided.set(producer.id, &topic.topic, partition.partition, value);
+                    self.pending_offsets.set(producer.id, &topic.topic, partition.partition, value);
                 }
             });
             (partition.partition, error.err().unwrap_or(ErrorCode::None))
@@ -360,7 +363,7 @@ impl Group {
     /// Validates an offset and writes its record.
     fn commit_one(
         &self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &CommitRequest,
         topic: &CommitTopic,
         partition: &CommitPartition,
@@ -371,33 +374,33 @@ impl Group {
         }
         let id = &request.group_id;
         let metadata = partition.metadata.clone().unwrap_or_default();
-        let max = turn.config.offset_metadata_max_bytes;
+        let max = context.config.offset_metadata_max_bytes;
         if metadata.len() > max && metadata.encode_utf16().count() > max {
             return Err(ErrorCode::OffsetMetadataTooLarge);
         }
         let is_known = || self.offsets.get(&topic.topic, partition.partition).is_some();
-        if !turn.config.limit.admits_growth() && !is_known() {
+        if !context.config.limit.admits_growth() && !is_known() {
             return Err(ErrorCode::PolicyViolation);
         }
         let value = CommittedOffset {
             offset: partition.offset,
             leader_epoch: partition.leader_epoch,
             metadata,
-            commit_timestamp_ms: turn.now.wall_ms,
+            commit_timestamp_ms: context.now.wall_ms,
             expire_timestamp_ms,
             topic_id: topic.topic_id,
         };
         let record = record::offset_record(id, &topic.topic, partition.partition, Some(&value))
             .ok()
-            .filter(|record| record.size_bytes() <= turn.config.max_record_bytes())
+            .filter(|record| record.size_bytes() <= context.config.max_record_bytes())
             .ok_or(ErrorCode::InvalidCommitOffsetSize)?;
-        turn.effects.records.push(record);
+        context.effects.records.push(record);
         Ok(value)
     }
 
     fn delete_topic(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &str,
         topic: &TopicPartitions,
     ) -> TopicErrors {
@@ -405,7 +408,7 @@ impl Group {
             ErrorCode::GroupSubscribedToTopic
         } else {
             for partition in &topic.partitions {
-                self.forget(turn, id, &topic.topic, *partition);
+                self.forget(context, id, &topic.topic, *partition);
             }
             ErrorCode::None
         };
@@ -417,14 +420,20 @@ impl Group {
     }
 
     /// Deletes a partition's committed and pending offsets, if it has any.
-    fn forget(&mut self, turn: &mut Turn<'_>, id: &str, topic: &str, partition: PartitionId) {
+    fn forget(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        id: &str,
+        topic: &str,
+        partition: PartitionId,
+    ) {
         let is_known = self.offsets.get(topic, partition).is_some();
-        if !is_known && !self.undecided.has(topic, partition) {
+        if !is_known && !self.pending_offsets.has(topic, partition) {
             return;
         }
         // Encoding cannot fail, because the same key was written before.
         if let Ok(tombstone) = record::offset_record(id, topic, partition, None) {
-            turn.effects.records.push(tombstone);
+            context.effects.records.push(tombstone);
             self.set_offset(topic, partition, None);
         }
     }
@@ -436,33 +445,33 @@ impl Group {
         partition: PartitionId,
         value: Option<CommittedOffset>,
     ) {
-        self.undecided.outdate(topic, partition);
+        self.pending_offsets.supersede(topic, partition);
         self.offsets.set(topic, partition, value);
     }
 
     /// Writes tombstones for all offsets, and then for the group.
-    pub(super) fn delete(&mut self, turn: &mut Turn<'_>, id: &str) {
+    pub(super) fn delete(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         let known = self.offsets.iter();
         let known = known.map(|(topic, partition, _)| (topic.clone(), partition));
-        let pending = self.undecided.partitions().cloned();
+        let pending = self.pending_offsets.partitions().cloned();
         let all: BTreeSet<(Arc<str>, PartitionId)> = known.chain(pending).collect();
         for (topic, partition) in all {
-            self.forget(turn, id, &topic, partition);
+            self.forget(context, id, &topic, partition);
         }
-        self.disband(turn, id);
+        self.disband(context, id);
     }
 
-    fn expire(&mut self, turn: &mut Turn<'_>, id: &str) {
+    fn expire(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         if self.is_empty() {
-            self.empty_since_ms.get_or_insert(turn.now.wall_ms);
+            self.empty_since_ms.get_or_insert(context.now.wall_ms);
         }
-        if mirrored_state(turn.image, id).is_some() {
-            return self.renew(turn, id);
+        if mirrored_state(context.image, id).is_some() {
+            return self.renew(context, id);
         }
         let Some(base) = self.expiry_base() else {
             return;
         };
-        let (retention_ms, wall_ms) = (turn.config.offsets_retention_ms, turn.now.wall_ms);
+        let (retention_ms, wall_ms) = (context.config.offsets_retention_ms, context.now.wall_ms);
         let expired: Vec<(Arc<str>, PartitionId)> = self
             .offsets
             .iter()
@@ -470,7 +479,7 @@ impl Group {
                 offset.is_expired(base, retention_ms, wall_ms) && !self.is_subscribed_to(topic)
             })
             // An open transaction is about to replace the offset.
-            .filter(|(topic, partition, _)| !self.undecided.has(topic, *partition))
+            .filter(|(topic, partition, _)| !self.pending_offsets.has(topic, *partition))
             .map(|(topic, partition, _)| (topic.clone(), partition))
             .collect();
         if !expired.is_empty() {
@@ -484,11 +493,11 @@ impl Group {
         }
         for (topic, partition) in expired {
             tracing::debug!(group = id, topic = &*topic, partition, "a committed offset expired");
-            self.forget(turn, id, &topic, partition);
+            self.forget(context, id, &topic, partition);
         }
-        let has_offsets = !(self.offsets.is_empty() && self.undecided.is_empty());
+        let has_offsets = !(self.offsets.is_empty() && self.pending_offsets.is_empty());
         if !has_offsets && self.is_empty() && self.classic.is_idle() {
-            self.delete(turn, id);
+            self.delete(context, id);
         }
     }
 
@@ -520,7 +529,7 @@ fn fetch_topic(
     require_stable: bool,
 ) -> FetchedTopic {
     let fetch_one = |partition: &PartitionId| {
-        let is_unstable = |group: &Group| group.undecided.has(&topic.topic, *partition);
+        let is_unstable = |group: &Group| group.pending_offsets.has(&topic.topic, *partition);
         if require_stable && group.is_some_and(is_unstable) {
             return unstable(*partition);
         }

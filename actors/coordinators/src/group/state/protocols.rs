@@ -14,7 +14,7 @@ use odeon_model::{ErrorCode, Uuid};
 use super::{ClassicGroup, Group, Groups, check_group_id};
 use crate::controller::Refusal;
 use crate::group::consumer::{ConsumerGroup, check};
-use crate::group::context::{Effects, Now, Token, Turn};
+use crate::group::context::{DecisionContext, Effects, Now, Token};
 use crate::group::managed::ManagedGroup;
 use crate::group::member::NAME_MAX_BYTES;
 use crate::group::message::*;
@@ -58,7 +58,7 @@ impl Groups {
             self.get_or_create(&request.group_id);
         }
         let id = request.group_id.clone();
-        self.with_group(&id, now, effects, |group, turn| group.heartbeat(turn, &request))
+        self.with_group(&id, now, effects, |group, context| group.heartbeat(context, &request))
             .unwrap_or(Err(ErrorCode::GroupIdNotFound))
     }
 
@@ -94,15 +94,15 @@ impl Groups {
                 .map_err(|code| Refusal::new(code, crate::limits::GROUPS.reached()))?;
             self.get_or_create(id);
         }
-        let reply = self.with_group(id, now, effects, |group, turn| {
+        let reply = self.with_group(id, now, effects, |group, context| {
             if joins && group.managed().is_none() && group.is_empty() {
                 if !group.classic.is_forgettable() {
-                    group.disband(turn, id);
+                    group.disband(context, id);
                 }
-                return group.streams_or_new().heartbeat(turn, request);
+                return group.streams_or_new().heartbeat(context, request);
             }
             if let Some(streams) = &mut group.streams {
-                return streams.heartbeat(turn, request);
+                return streams.heartbeat(context, request);
             }
             let message = format!("The group is a {} group, not a streams group.", group.kind().0);
             Err(Refusal::new(ErrorCode::GroupIdNotFound, message))
@@ -160,7 +160,7 @@ impl Groups {
         may_create: bool,
         now: Now,
         effects: &mut Effects,
-        work: impl FnOnce(&mut ShareGroup, &mut Turn<'_>) -> Result<T, ErrorCode>,
+        work: impl FnOnce(&mut ShareGroup, &mut DecisionContext<'_>) -> Result<T, ErrorCode>,
     ) -> Result<T, ErrorCode> {
         self.check_share_version()?;
         // The id is repeated in the record of each partition.
@@ -173,8 +173,8 @@ impl Groups {
         if may_create && !self.groups.contains_key(id) {
             self.get_or_create(id).share = Some(Box::new(ShareGroup::new(id.into())));
         }
-        let result = self.with_group(id, now, effects, |group, turn| {
-            Some(work(group.share.as_deref_mut()?, turn))
+        let result = self.with_group(id, now, effects, |group, context| {
+            Some(work(group.share.as_deref_mut()?, context))
         });
         result.flatten().unwrap_or(Err(ErrorCode::GroupIdNotFound))
     }
@@ -190,8 +190,8 @@ impl Groups {
         }
         self.admit_heartbeat(&request.group_id, request.member_epoch)?;
         let joins = request.member_epoch == JOINING;
-        self.with_share_group(&request.group_id, joins, now, effects, |group, turn| {
-            group.heartbeat(turn, request)
+        self.with_share_group(&request.group_id, joins, now, effects, |group, context| {
+            group.heartbeat(context, request)
         })
     }
 
@@ -207,8 +207,8 @@ impl Groups {
             StateRequest::Load(_) => code,
             _ => ErrorCode::FencedStateEpoch,
         })?;
-        self.with_share_group(&key.group, false, now, effects, |group, turn| {
-            group.serve_state(turn, (key.topic_id, key.partition), request)
+        self.with_share_group(&key.group, false, now, effects, |group, context| {
+            group.serve_state(context, (key.topic_id, key.partition), request)
         })
     }
 
@@ -221,7 +221,9 @@ impl Groups {
         effects: &mut Effects,
     ) -> Result<(), ErrorCode> {
         self.admit_writer(id, mirror)?;
-        self.with_share_group(id, true, now, effects, |group, turn| group.reset(turn, offsets))
+        self.with_share_group(id, true, now, effects, |group, context| {
+            group.reset(context, offsets)
+        })
     }
 
     pub(crate) fn describe_share_group(&self, id: &str) -> Result<DescribedShareGroup, ErrorCode> {
@@ -255,30 +257,30 @@ impl Groups {
 impl Group {
     fn heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &ConsumerHeartbeatRequest,
     ) -> Result<ConsumerHeartbeatReply, ErrorCode> {
         if self.consumer.is_none() {
             if request.member_epoch != JOINING || self.streams.is_some() {
                 return Err(ErrorCode::GroupIdNotFound);
             }
-            self.upgrade(turn)?;
+            self.upgrade(context)?;
         }
         let group = self.consumer.as_mut().ok_or(ErrorCode::GroupIdNotFound)?;
         let reply = match request.member_epoch {
-            LEAVING | LEAVING_FOR_NOW => group.leave(turn, request),
-            _ => group.heartbeat(turn, request),
+            LEAVING | LEAVING_FOR_NOW => group.leave(context, request),
+            _ => group.heartbeat(context, request),
         };
-        self.downgrade_if_classic(turn);
+        self.downgrade_if_classic(context);
         reply
     }
 
     /// Converts a classic group when a member joins with the consumer protocol. Members keep their assignments, and
     /// those with a pending JoinGroup or SyncGroup are asked to rejoin.
-    fn upgrade(&mut self, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
+    fn upgrade(&mut self, context: &mut DecisionContext<'_>) -> Result<(), ErrorCode> {
         let classic = &self.classic;
         let id = classic.id().clone();
-        let settings = &turn.config.consumer;
+        let settings = &context.config.consumer;
         let mut records = Vec::new();
         if classic.state() != GroupState::Empty {
             if !settings.migration.upgrade || !classic.is_consumer_group() {
@@ -287,129 +289,137 @@ impl Group {
             if classic.members().count() >= settings.max_size {
                 return Err(ErrorCode::GroupMaxSizeReached);
             }
-            records = ConsumerGroup::upgrade(turn.image, classic)?;
+            records = ConsumerGroup::upgrade(context.image, classic)?;
             tracing::info!(group = &*id, "converted the group to the consumer protocol");
         }
         if !classic.is_forgettable()
             && let Ok(tombstone) = record::group_record(&id, None)
         {
-            turn.effects.records.push(tombstone);
+            context.effects.records.push(tombstone);
         }
-        self.classic.disband(turn);
+        self.classic.disband(context);
         self.classic = ClassicGroup::new(id.clone());
-        self.consumer = Some(Box::new(ConsumerGroup::begin(id, turn, records)));
+        self.consumer = Some(Box::new(ConsumerGroup::begin(id, context, records)));
         Ok(())
     }
 
     /// Converts the group to a classic group if only classic members remain and the policy and size limits allow it.
-    pub(super) fn downgrade_if_classic(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn downgrade_if_classic(&mut self, context: &mut DecisionContext<'_>) {
         let can_downgrade = |group: &&mut Box<ConsumerGroup>| {
             group.is_all_classic()
-                && turn.config.consumer.migration.downgrade
-                && group.len() <= turn.config.max_size
+                && context.config.consumer.migration.downgrade
+                && group.len() <= context.config.max_size
         };
         let Some(group) = self.consumer.as_mut().filter(can_downgrade) else {
             return;
         };
-        let value = group.downgraded(turn);
+        let value = group.downgraded(context);
         let id = self.classic.id().clone();
         let record = record::group_record(&id, Some(&value));
-        let max_bytes = turn.config.max_record_bytes();
+        let max_bytes = context.config.max_record_bytes();
         let Some(record) = record.ok().filter(|record| record.size_bytes() <= max_bytes) else {
             return;
         };
         tracing::info!(group = &*id, "converted the group to the classic protocol");
-        group.dissolve(turn);
+        group.dissolve(context);
         self.consumer = None;
-        turn.effects.records.push(record);
+        context.effects.records.push(record);
         self.classic = ClassicGroup::load(id, value);
         // This starts a rebalance.
-        self.classic.loaded(turn);
+        self.classic.loaded(context);
     }
 
     /// Returns the consumer group that a classic member joins, if any. An empty consumer or streams group is dissolved,
     /// so that the member starts a classic group.
-    fn consumer_for_classic(&mut self, turn: &mut Turn<'_>) -> Option<&mut ConsumerGroup> {
+    fn consumer_for_classic(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+    ) -> Option<&mut ConsumerGroup> {
         if self.committing().is_some() && self.is_empty() {
-            self.dissolve_managed(turn);
+            self.dissolve_managed(context);
         }
         self.consumer.as_deref_mut()
     }
 
     pub(super) fn join(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: JoinRequest,
         unique: Uuid,
         token: Token,
     ) {
         if self.streams.is_some() && !self.is_empty() {
             let reply = JoinReply::refused(ErrorCode::InconsistentGroupProtocol, request.member_id);
-            return turn.effects.joins.push((token, reply));
+            return context.effects.joins.push((token, reply));
         }
-        match self.consumer_for_classic(turn) {
+        match self.consumer_for_classic(context) {
             Some(group) => {
-                group.join(turn, request, unique, token);
-                self.downgrade_if_classic(turn);
+                group.join(context, request, unique, token);
+                self.downgrade_if_classic(context);
             }
-            None => self.classic.join(turn, request, unique, token),
+            None => self.classic.join(context, request, unique, token),
         }
     }
 
-    pub(super) fn sync(&mut self, turn: &mut Turn<'_>, request: SyncRequest, token: Token) {
+    pub(super) fn sync(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        request: SyncRequest,
+        token: Token,
+    ) {
         match &mut self.consumer {
-            Some(group) => group.sync(turn, &request, token),
-            None => self.classic.sync(turn, request, token),
+            Some(group) => group.sync(context, &request, token),
+            None => self.classic.sync(context, request, token),
         }
     }
 
     pub(super) fn classic_heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &HeartbeatRequest,
     ) -> ErrorCode {
         match &mut self.consumer {
-            Some(group) => group.classic_heartbeat(turn, request),
-            None => self.classic.heartbeat(turn, request),
+            Some(group) => group.classic_heartbeat(context, request),
+            None => self.classic.heartbeat(context, request),
         }
     }
 
     pub(super) fn leave(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         members: Vec<LeavingMember>,
     ) -> Vec<LeftMember> {
         if let Some(group) = &mut self.streams {
-            return group.leave_classic(turn, members);
+            return group.leave_classic(context, members);
         }
         match &mut self.consumer {
             Some(group) => {
-                let left = group.leave_classic(turn, members);
-                self.downgrade_if_classic(turn);
+                let left = group.leave_classic(context, members);
+                self.downgrade_if_classic(context);
                 left
             }
-            None => self.classic.leave(turn, members),
+            None => self.classic.leave(context, members),
         }
     }
 
     /// Checks that the sender may commit offsets for this group.
     pub(super) fn admit_commit(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &CommitRequest,
     ) -> Result<(), ErrorCode> {
         match self.committing() {
             Some(group) => group.admit_commit(request),
-            None => self.classic.admit_commit(turn, request),
+            None => self.classic.admit_commit(context, request),
         }
     }
 
     /// Releases without streams groups ignored those in an imported log, so another group may have taken the id.
-    pub(super) fn delete_superseded_streams_group(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn delete_superseded_streams_group(&mut self, context: &mut DecisionContext<'_>) {
         if (self.consumer.is_some() || !self.classic.is_forgettable())
             && let Some(mut streams) = self.streams.take()
         {
-            streams.dissolve(turn);
+            streams.dissolve(context);
         }
     }
 
@@ -419,9 +429,9 @@ impl Group {
     }
 
     /// Releases without share groups ignored those in an imported log, so another kind of group may have taken the id.
-    pub(super) fn delete_superseded_share_group(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn delete_superseded_share_group(&mut self, context: &mut DecisionContext<'_>) {
         match self.share.take() {
-            Some(mut share) if !self.is_gone() => share.dissolve(turn),
+            Some(mut share) if !self.is_gone() => share.dissolve(context),
             share => self.share = share,
         }
     }

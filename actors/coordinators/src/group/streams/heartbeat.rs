@@ -16,7 +16,7 @@ use super::{
 use crate::controller::Refusal;
 use crate::group::classic::MemberId;
 use crate::group::consumer::hash::group_hash;
-use crate::group::context::Turn;
+use crate::group::context::DecisionContext;
 use crate::group::member::NAME_MAX_BYTES;
 use crate::group::message::{JOINING, LEAVING_FOR_NOW};
 use crate::group::reconciled::partitions::without_epochs;
@@ -66,7 +66,7 @@ impl StreamsGroup {
     /// Handles a request that has passed [`StreamsHeartbeat::check`].
     pub(crate) fn heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         request: &StreamsHeartbeat,
     ) -> Result<StreamsHeartbeatReply, Refusal> {
         let sender = Sender {
@@ -77,26 +77,28 @@ impl StreamsGroup {
         };
         if request.member_epoch < JOINING {
             self.note_shutdown(request);
-            self.depart(turn, &sender)?;
+            self.depart(context, &sender)?;
             return Ok(StreamsHeartbeatReply {
                 member_epoch: request.member_epoch,
                 ..Default::default()
             });
         }
         if let Some(topology) = &request.topology {
-            self.prepare_join(turn, topology)?;
+            self.prepare_join(context, topology)?;
         }
-        let max_size = turn.config.streams_max_size;
-        let id = self.admit(turn, &sender, max_size)?;
+        let max_size = context.config.streams_max_size;
+        let id = self.admit(context, &sender, max_size)?;
         self.note_shutdown(request);
-        let changed = self.update_member(turn, &id, request);
+        let changed = self.update_member(context, &id, request);
         // A member needs a session timeout even if a step fails.
-        self.renew_session(turn, &id);
-        self.update_epoch(turn, changed?)?;
+        self.renew_session(context, &id);
+        self.update_epoch(context, changed?)?;
         self.note_local_state(&id, request);
-        let is_delayed =
-            self.protocol.delayed_until_ms.is_some_and(|until_ms| turn.now.monotonic_ms < until_ms);
-        if !is_delayed && self.is_target_due(turn) {
+        let is_delayed = self
+            .protocol
+            .delayed_until_ms
+            .is_some_and(|until_ms| context.now.monotonic_ms < until_ms);
+        if !is_delayed && self.is_target_due(context) {
             let members: Vec<_> = self
                 .members
                 .values()
@@ -108,11 +110,11 @@ impl StreamsGroup {
                 &self.protocol.standbys,
                 &self.protocol.local_state,
             );
-            self.store_target(turn, "sticky", &targets)?;
+            self.store_target(context, "sticky", &targets)?;
         }
-        let moved = self.advance(turn, &id, None, false, sender.owned)?;
+        let moved = self.advance(context, &id, None, false, sender.owned)?;
         // A member reports its tasks after a lost response, so that is when it needs its assignment again.
-        Ok(self.reply(turn, &id, moved || sender.owned.is_some())?)
+        Ok(self.reply(context, &id, moved || sender.owned.is_some())?)
     }
 
     /// Records which state a member without tasks has on its disk. The targets show that for other members.
@@ -146,7 +148,11 @@ impl StreamsGroup {
     }
 
     /// Checks a joining member's topology. The first member of a stopped application may bring a new one.
-    fn prepare_join(&mut self, turn: &mut Turn<'_>, topology: &Topology) -> Result<(), Refusal> {
+    fn prepare_join(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        topology: &Topology,
+    ) -> Result<(), Refusal> {
         let is_stopped =
             self.members.values().all(|member| member.current.epoch == LEAVING_FOR_NOW);
         if *self.protocol.topology != *topology || !self.persisted {
@@ -159,17 +165,17 @@ impl StreamsGroup {
                 return Err(Refusal::new(code, message));
             }
             let too_large = "The topology exceeds max.message.bytes of __consumer_offsets.";
-            self.write(turn, StreamsRecord::Topology(Some(topology.value().clone())))
+            self.write(context, StreamsRecord::Topology(Some(topology.value().clone())))
                 .map_err(|_| Refusal::new(ErrorCode::StreamsInvalidTopology, too_large))?;
             let absent: Vec<MemberId> = self.members.keys().cloned().collect();
-            self.remove(turn, &absent, "the topology changed");
+            self.remove(context, &absent, "the topology changed");
         }
         if is_stopped {
             self.protocol.shutdown_requester = None;
         }
         if self.is_empty() {
-            self.read_metadata(turn);
-            self.protocol.delayed_until_ms = Some(turn.after_ms(self.protocol.initial_delay_ms));
+            self.read_metadata(context);
+            self.protocol.delayed_until_ms = Some(context.after_ms(self.protocol.initial_delay_ms));
         }
         Ok(())
     }
@@ -177,7 +183,7 @@ impl StreamsGroup {
     /// Stores a member's metadata, and returns whether the assignor must run again.
     fn update_member(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &MemberId,
         request: &StreamsHeartbeat,
     ) -> Result<bool, ErrorCode> {
@@ -201,15 +207,16 @@ impl StreamsGroup {
             old.process_id != new.process_id || old.client_tags != new.client_tags
         });
         if known != Some(&new) {
-            self.write(turn, StreamsRecord::Member(id.to_string(), Some(new)))?;
+            self.write(context, StreamsRecord::Member(id.to_string(), Some(new)))?;
         }
         Ok(changed)
     }
 
     /// Reads the group's settings and topics from the metadata image, and returns the hash of the topics.
-    pub(super) fn read_metadata(&mut self, turn: &Turn<'_>) -> i64 {
-        let node = &turn.config.consumer;
-        let config = settings::group_config(turn.image, node.node_id, &node.properties, &self.id);
+    pub(super) fn read_metadata(&mut self, context: &DecisionContext<'_>) -> i64 {
+        let node = &context.config.consumer;
+        let config =
+            settings::group_config(context.image, node.node_id, &node.properties, &self.id);
         let int = |setting: i64| i32::try_from(setting).unwrap_or(i32::MAX);
         self.timing = Timing {
             session_timeout_ms: int(config.streams_session_timeout_ms),
@@ -222,9 +229,9 @@ impl StreamsGroup {
             replicas: usize::try_from(config.streams_num_standby_replicas).unwrap_or(0),
             tags: config.streams_rack_aware_assignment_tags,
         };
-        let hash = group_hash(turn.image, streams.topology.topics());
+        let hash = group_hash(context.image, streams.topology.topics());
         if streams.layout_hash.replace(hash) != Some(hash) {
-            streams.layout = Layout::new(&streams.topology, turn.image);
+            streams.layout = Layout::new(&streams.topology, context.image);
             if let Some((_, reason)) = &streams.layout.problem {
                 tracing::info!(group = &*self.id, %reason, "streams group is not ready, and gets no tasks");
             }
@@ -235,14 +242,14 @@ impl StreamsGroup {
     /// Starts a new epoch if the members, the topics or the settings have changed.
     pub(super) fn update_epoch(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         members_changed: bool,
     ) -> Result<(), ErrorCode> {
-        let position = turn.image.position();
+        let position = context.image.position();
         if self.seen.replace(position) == Some(position) && !members_changed {
             return Ok(());
         }
-        let metadata_hash = self.read_metadata(turn);
+        let metadata_hash = self.read_metadata(context);
         let streams = &self.protocol;
         let configs = [
             ("num.standby.replicas", streams.standbys.replicas.to_string()),
@@ -268,16 +275,16 @@ impl StreamsGroup {
             return Ok(());
         }
         value.epoch = self.epoch.saturating_add(1);
-        self.write(turn, StreamsRecord::Epoch(Some(value)))
+        self.write(context, StreamsRecord::Epoch(Some(value)))
     }
 
     fn reply(
         &mut self,
-        turn: &Turn<'_>,
+        context: &DecisionContext<'_>,
         id: &MemberId,
         with_assignment: bool,
     ) -> Result<StreamsHeartbeatReply, ErrorCode> {
-        let endpoints = (self.epoch == self.target_epoch).then(|| self.endpoints(turn.image));
+        let endpoints = (self.epoch == self.target_epoch).then(|| self.endpoints(context.image));
         let member = self.members.get(id).ok_or(ErrorCode::UnknownMemberId)?;
         let layout = &self.protocol.layout;
         let mut statuses = Vec::from_iter(layout.problem.clone());
@@ -297,7 +304,7 @@ impl StreamsGroup {
             // Kafka Streams waits for missing source topics for two intervals, so a short one would stop it early.
             heartbeat_interval_ms: match layout.problem {
                 Some(_) => self.timing.heartbeat_interval_ms,
-                None => self.heartbeat_interval_ms(turn, member),
+                None => self.heartbeat_interval_ms(context, member),
             },
             assignment: with_assignment.then(|| without_epochs(&member.current.assigned)),
             statuses,

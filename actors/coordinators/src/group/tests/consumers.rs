@@ -24,11 +24,11 @@ struct Consumer {
     pattern: Option<String>,
     epoch: i32,
     /// What it works on.
-    works: Partitions,
+    running: Partitions,
     /// What it was told to work on, and has not done yet.
-    told: Option<Partitions>,
+    pending: Option<Partitions>,
     /// What it last said that it works on.
-    said: Option<Partitions>,
+    reported: Option<Partitions>,
     interval_ms: i32,
 }
 
@@ -40,9 +40,9 @@ impl Consumer {
             topics: Some(topics.iter().map(|topic| (*topic).to_owned()).collect()),
             pattern: None,
             epoch: JOINING,
-            works: Partitions::new(),
-            told: None,
-            said: None,
+            running: Partitions::new(),
+            pending: None,
+            reported: None,
             interval_ms: 0,
         }
     }
@@ -55,8 +55,8 @@ impl Consumer {
     /// before it has done what it was told: it would seem to have let go of what it is about to begin
     /// with. (Java's client can say so after two lost answers, and then shares a partition for a heartbeat.)
     fn request(&self) -> ConsumerHeartbeatRequest {
-        let all = self.said.is_none();
-        let is_news = self.told.is_none() && self.said.as_ref() != Some(&self.works);
+        let all = self.reported.is_none();
+        let is_news = self.pending.is_none() && self.reported.as_ref() != Some(&self.running);
         ConsumerHeartbeatRequest {
             group_id: GROUP.to_owned(),
             member_id: self.id.clone(),
@@ -67,16 +67,16 @@ impl Consumer {
             rebalance_timeout_ms: all.then_some(60_000),
             topics: self.topics.clone().filter(|_| all),
             pattern: self.pattern.clone().filter(|_| all),
-            owned: is_news.then(|| self.works.clone()),
+            owned: is_news.then(|| self.running.clone()),
             ..ConsumerHeartbeatRequest::default()
         }
     }
 
     /// Sends a heartbeat and hears the answer; does not act on it yet.
-    fn beat(&mut self, bench: &mut Bench) -> Result<(), ErrorCode> {
+    fn beat(&mut self, harness: &mut Harness) -> Result<(), ErrorCode> {
         let request = self.request();
-        self.said = request.owned.clone().or(self.said.take());
-        let answer = bench.consumer_heartbeat(request);
+        self.reported = request.owned.clone().or(self.reported.take());
+        let answer = harness.consumer_heartbeat(request);
         match answer {
             Ok(reply) => {
                 self.epoch = reply.member_epoch;
@@ -84,42 +84,42 @@ impl Consumer {
                 if let Some(assignment) = reply.assignment {
                     let topics = assignment.into_iter();
                     let topics = topics.map(|(id, indexes)| (id, indexes.into_iter().collect()));
-                    self.told = Some(topics.collect());
+                    self.pending = Some(topics.collect());
                 }
                 Ok(())
             }
             Err(error) => {
-                self.begin_anew();
+                self.reset();
                 Err(error)
             }
         }
     }
 
     /// Gives everything up, and joins with the next heartbeat.
-    fn begin_anew(&mut self) {
-        (self.epoch, self.said, self.told) = (JOINING, None, None);
-        self.works.clear();
+    fn reset(&mut self) {
+        (self.epoch, self.reported, self.pending) = (JOINING, None, None);
+        self.running.clear();
     }
 
     /// Works on what it was told.
-    fn obey(&mut self) {
-        if let Some(told) = self.told.take() {
-            self.works = told;
+    fn apply_assignment(&mut self) {
+        if let Some(pending) = self.pending.take() {
+            self.running = pending;
         }
     }
 
     /// A heartbeat and what follows from it.
-    fn follow(&mut self, bench: &mut Bench) {
-        self.beat(bench).unwrap();
-        self.obey();
+    fn follow(&mut self, harness: &mut Harness) {
+        self.beat(harness).unwrap();
+        self.apply_assignment();
     }
 
     fn count(&self) -> usize {
-        each(&self.works).count()
+        each(&self.running).count()
     }
 }
 
-impl Bench {
+impl Harness {
     fn consumer_heartbeat(
         &mut self,
         request: ConsumerHeartbeatRequest,

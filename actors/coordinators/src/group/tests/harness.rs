@@ -14,7 +14,7 @@ use crate::group::{Effects, GroupConfig, Groups, Now, Token};
 
 pub(super) const GROUP: &str = "g";
 
-pub(super) struct Bench {
+pub(super) struct Harness {
     pub(super) groups: Groups,
     pub(super) now: Now,
     pub(super) config: GroupConfig,
@@ -25,13 +25,13 @@ pub(super) struct Bench {
     tokens: Token,
 }
 
-impl Bench {
+impl Harness {
     pub(super) fn new() -> Self {
         Self::with(GroupConfig::default())
     }
 
     pub(super) fn with(config: GroupConfig) -> Self {
-        let mut bench = Self {
+        let mut harness = Self {
             groups: Groups::new(config.clone()),
             now: Now { wall_ms: 1_000_000, monotonic_ms: 50 },
             config,
@@ -41,13 +41,13 @@ impl Bench {
             syncs: HashMap::new(),
             tokens: 0,
         };
-        bench.change([MetadataRecord::FeatureLevel(FeatureLevelRecord {
+        harness.change([MetadataRecord::FeatureLevel(FeatureLevelRecord {
             name: "group.version".to_owned(),
             feature_level: 1,
             ..Default::default()
         })]);
-        bench.act(|groups, now, effects| groups.loaded(now, effects));
-        bench
+        harness.act(|groups, now, effects| groups.loaded(now, effects));
+        harness
     }
 
     /// Does something and keeps its effects. Nobody may be answered twice.
@@ -237,7 +237,7 @@ impl Bench {
         other
     }
 
-    /// As [`Bench::reloaded`], with member ids that were not given before.
+    /// As [`Harness::reloaded`], with member ids that were not given before.
     pub(super) fn reloaded_with_tokens(&self) -> Self {
         Self { tokens: self.tokens, ..self.reloaded() }
     }

@@ -13,8 +13,8 @@ use crate::producer_ids::Producer;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
-fn send(bench: &mut Bench, request: CommitRequest) -> ErrorCode {
-    match bench.act(|groups, now, effects| groups.commit(now, request, effects)) {
+fn send(harness: &mut Harness, request: CommitRequest) -> ErrorCode {
+    match harness.act(|groups, now, effects| groups.commit(now, request, effects)) {
         Ok(topics) => topics[0].partitions[0].1,
         Err(error) => error,
     }
@@ -40,53 +40,53 @@ fn a_commit_is_judged_by_state_generation_and_member() {
         (CompletingRebalance, false, None, unknown),
     ];
     for (state, known, generation, wanted) in table {
-        let mut bench = Bench::new();
-        let mut member = bench.stable_group(1).remove(0);
+        let mut harness = Harness::new();
+        let mut member = harness.stable_group(1).remove(0);
         let mut current = 1;
         match state {
             Empty => {
-                bench.leave(&member, None);
+                harness.leave(&member, None);
                 current = 2;
             }
             PreparingRebalance => {
-                bench.join(old_style());
+                harness.join(old_style());
             }
             CompletingRebalance => {
-                bench.join(rejoin(&member));
+                harness.join(rejoin(&member));
                 current = 2;
             }
             _ => {}
         }
-        assert_eq!(bench.state(), state);
+        assert_eq!(harness.state(), state);
         if !known {
             member = if generation.is_none() { String::new() } else { "nobody".to_owned() };
         }
         let generation = generation.map_or(-1, |relative| current + relative);
-        assert_eq!(bench.commit(&member, generation), wanted, "{state:?} {known} {generation}");
-        let kept = bench.fetch("t");
+        assert_eq!(harness.commit(&member, generation), wanted, "{state:?} {known} {generation}");
+        let kept = harness.fetch("t");
         assert_eq!(kept, if wanted == ErrorCode::None { 5 } else { -1 });
     }
 }
 
 #[test]
 fn a_client_without_a_group_makes_one_that_only_keeps_offsets() {
-    let mut bench = Bench::new();
-    assert_eq!(bench.commit("", 3), ErrorCode::GroupIdNotFound);
-    assert!(bench.groups.is_empty());
-    assert_eq!(bench.commit("", -1), ErrorCode::None);
-    let described = bench.groups.describe(GROUP);
+    let mut harness = Harness::new();
+    assert_eq!(harness.commit("", 3), ErrorCode::GroupIdNotFound);
+    assert!(harness.groups.is_empty());
+    assert_eq!(harness.commit("", -1), ErrorCode::None);
+    let described = harness.groups.describe(GROUP);
     assert_eq!((described.state, &*described.protocol_type), (GroupState::Empty, ""));
     let mut anonymous = commit("t", "", -1, 1);
     anonymous.group_id = String::new();
-    assert_eq!(send(&mut bench, anonymous), ErrorCode::None, "the empty group id may commit");
+    assert_eq!(send(&mut harness, anonymous), ErrorCode::None, "the empty group id may commit");
 }
 
 #[test]
 fn what_was_committed_comes_back_also_after_a_reload() {
-    let mut bench = Bench::new();
+    let mut harness = Harness::new();
     let mut request = commit("t", "", -1, 77);
     request.topics[0].topic_id = Uuid::ONE;
-    assert_eq!(send(&mut bench, request), ErrorCode::None);
+    assert_eq!(send(&mut harness, request), ErrorCode::None);
     let ask = |topic_id, partition| FetchRequest {
         group_id: GROUP.to_owned(),
         topics: Some(vec![TopicPartitions {
@@ -97,30 +97,30 @@ fn what_was_committed_comes_back_also_after_a_reload() {
         require_stable: true,
         ..FetchRequest::default()
     };
-    for bench in [&bench, &bench.reloaded()] {
+    for harness in [&harness, &harness.reloaded()] {
         let all = FetchRequest { group_id: GROUP.to_owned(), ..FetchRequest::default() };
         for request in [ask(Uuid::ONE, 0), ask(Uuid::ZERO, 0), all] {
-            let topics = bench.groups.fetch(&request).unwrap();
+            let topics = harness.groups.fetch(&request).unwrap();
             let fetched = &topics[0].partitions[0];
             assert_eq!((fetched.offset, fetched.leader_epoch), (77, 3));
             assert_eq!((&*fetched.metadata, fetched.error), ("kept", ErrorCode::None));
         }
         // Another partition, and another topic of the same name.
         for request in [ask(Uuid::ONE, 1), ask(Uuid([9; 16]), 0)] {
-            let topics = bench.groups.fetch(&request).unwrap();
+            let topics = harness.groups.fetch(&request).unwrap();
             let fetched = &topics[0].partitions[0];
             assert_eq!((fetched.offset, fetched.leader_epoch, &*fetched.metadata), (-1, -1, ""));
         }
     }
     let unknown = FetchRequest { group_id: "nope".to_owned(), ..ask(Uuid::ZERO, 0) };
-    assert_eq!(bench.groups.fetch(&unknown).unwrap()[0].partitions[0].offset, -1);
+    assert_eq!(harness.groups.fetch(&unknown).unwrap()[0].partitions[0].offset, -1);
     let unknown = FetchRequest { topics: None, ..unknown };
-    assert_eq!(bench.groups.fetch(&unknown).unwrap(), []);
+    assert_eq!(harness.groups.fetch(&unknown).unwrap(), []);
 }
 
 #[test]
 fn metadata_too_large_is_refused_for_its_partition_only() {
-    let mut bench = Bench::new();
+    let mut harness = Harness::new();
     let mut request = commit("t", "", -1, 1);
     let metadata = |text: String| Some(text);
     let at =
@@ -131,152 +131,152 @@ fn metadata_too_large_is_refused_for_its_partition_only() {
         at(2, metadata("é".repeat(4_096))),
         at(3, None),
     ];
-    let topics = bench.act(|groups, now, fx| groups.commit(now, request, fx)).unwrap();
+    let topics = harness.act(|groups, now, fx| groups.commit(now, request, fx)).unwrap();
     let too_large = ErrorCode::OffsetMetadataTooLarge;
     let wanted = [(0, ErrorCode::None), (1, too_large), (2, ErrorCode::None), (3, ErrorCode::None)];
     assert_eq!(topics[0].partitions, wanted);
-    assert_eq!(bench.log.len(), 3);
+    assert_eq!(harness.log.len(), 3);
 }
 
 #[test]
 fn offsets_of_subscribed_topics_are_not_deleted() {
-    let mut bench = Bench::new();
-    let ids = bench.stable_group(1);
-    bench.commit_to("t", &ids[0], 1);
-    bench.commit_to("other", &ids[0], 1);
+    let mut harness = Harness::new();
+    let ids = harness.stable_group(1);
+    harness.commit_to("t", &ids[0], 1);
+    harness.commit_to("other", &ids[0], 1);
     let topics = ["t", "other", "never"]
         .map(|topic| TopicPartitions { topic: topic.to_owned(), ..partitions() })
         .to_vec();
     let mut request = OffsetDeleteRequest { group_id: GROUP.to_owned(), topics };
-    let deleted = bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx)).unwrap();
+    let deleted = harness.act(|groups, now, fx| groups.delete_offsets(now, &request, fx)).unwrap();
     let errors: Vec<ErrorCode> = deleted.iter().map(|topic| topic.partitions[0].1).collect();
     assert_eq!(errors, [ErrorCode::GroupSubscribedToTopic, ErrorCode::None, ErrorCode::None]);
-    assert_eq!((bench.fetch("t"), bench.fetch("other")), (5, -1));
-    assert_eq!(bench.reloaded().fetch("other"), -1);
-    bench.leave(&ids[0], None);
-    bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx)).unwrap();
-    assert_eq!(bench.fetch("t"), -1);
+    assert_eq!((harness.fetch("t"), harness.fetch("other")), (5, -1));
+    assert_eq!(harness.reloaded().fetch("other"), -1);
+    harness.leave(&ids[0], None);
+    harness.act(|groups, now, fx| groups.delete_offsets(now, &request, fx)).unwrap();
+    assert_eq!(harness.fetch("t"), -1);
     request.group_id = "nope".to_owned();
-    let refused = bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
+    let refused = harness.act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
     assert_eq!(refused, Err(ErrorCode::GroupIdNotFound));
 }
 
 #[test]
 fn a_group_that_is_not_of_consumers_must_be_empty_to_lose_offsets() {
-    let mut bench = Bench::new();
+    let mut harness = Harness::new();
     let mut request = old_style();
     request.protocol_type = "connect".to_owned();
-    bench.join(request);
+    harness.join(request);
     let request = OffsetDeleteRequest { group_id: GROUP.to_owned(), topics: vec![partitions()] };
-    let refused = bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
+    let refused = harness.act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
     assert_eq!(refused, Err(ErrorCode::NonEmptyGroup));
 }
 
 #[test]
 fn offsets_of_an_empty_group_age_from_the_moment_it_was_empty() {
-    let mut bench = Bench::new();
-    let ids = bench.stable_group(1);
-    bench.commit(&ids[0], 1);
+    let mut harness = Harness::new();
+    let ids = harness.stable_group(1);
+    harness.commit(&ids[0], 1);
     for _ in 0..(10 * DAY_MS / 9_000) {
-        bench.pass_ms(9_000);
-        bench.heartbeat(&ids[0], 1);
+        harness.pass_ms(9_000);
+        harness.heartbeat(&ids[0], 1);
     }
-    assert_eq!(bench.fetch("t"), 5, "its topic is subscribed");
-    bench.leave(&ids[0], None);
-    bench.pass_ms(7 * DAY_MS - 600_001);
-    assert_eq!(bench.fetch("t"), 5);
-    bench.pass_ms(1_200_002);
-    assert!(bench.groups.is_empty());
-    assert!(bench.reloaded().groups.is_empty(), "the log has tombstones");
+    assert_eq!(harness.fetch("t"), 5, "its topic is subscribed");
+    harness.leave(&ids[0], None);
+    harness.pass_ms(7 * DAY_MS - 600_001);
+    assert_eq!(harness.fetch("t"), 5);
+    harness.pass_ms(1_200_002);
+    assert!(harness.groups.is_empty());
+    assert!(harness.reloaded().groups.is_empty(), "the log has tombstones");
 }
 
 #[test]
 fn offsets_of_topics_that_nobody_reads_any_more_age_from_their_commit() {
-    let mut bench = Bench::new();
-    let ids = bench.stable_group(1);
-    bench.commit_to("t", &ids[0], 1);
-    bench.commit_to("other", &ids[0], 1);
+    let mut harness = Harness::new();
+    let ids = harness.stable_group(1);
+    harness.commit_to("t", &ids[0], 1);
+    harness.commit_to("other", &ids[0], 1);
     for _ in 0..(8 * DAY_MS / 9_000) {
-        bench.pass_ms(9_000);
-        bench.heartbeat(&ids[0], 1);
+        harness.pass_ms(9_000);
+        harness.heartbeat(&ids[0], 1);
     }
-    assert_eq!((bench.fetch("t"), bench.fetch("other")), (5, -1));
-    assert_eq!(bench.state(), GroupState::Stable);
+    assert_eq!((harness.fetch("t"), harness.fetch("other")), (5, -1));
+    assert_eq!(harness.state(), GroupState::Stable);
 }
 
 #[test]
 fn offsets_without_a_group_age_from_their_commit() {
-    let mut bench = Bench::new();
-    bench.commit_to("t", "", -1);
-    bench.pass_ms(4 * DAY_MS);
-    bench.commit_to("other", "", -1);
-    bench.pass_ms(4 * DAY_MS);
-    assert_eq!((bench.fetch("t"), bench.fetch("other")), (-1, 5));
-    bench.pass_ms(4 * DAY_MS);
-    assert!(bench.groups.is_empty());
+    let mut harness = Harness::new();
+    harness.commit_to("t", "", -1);
+    harness.pass_ms(4 * DAY_MS);
+    harness.commit_to("other", "", -1);
+    harness.pass_ms(4 * DAY_MS);
+    assert_eq!((harness.fetch("t"), harness.fetch("other")), (-1, 5));
+    harness.pass_ms(4 * DAY_MS);
+    assert!(harness.groups.is_empty());
 }
 
 #[test]
 fn a_commit_may_bring_its_own_retention() {
-    let mut bench = Bench::new();
+    let mut harness = Harness::new();
     let mut request = commit("t", "", -1, 1);
     request.retention_time_ms = Some(DAY_MS);
-    assert_eq!(send(&mut bench, request), ErrorCode::None);
-    let mut bench = bench.reloaded();
-    bench.pass_ms(DAY_MS - 1);
-    assert_eq!(bench.fetch("t"), 1);
-    bench.pass_ms(600_001);
-    assert_eq!(bench.fetch("t"), -1);
+    assert_eq!(send(&mut harness, request), ErrorCode::None);
+    let mut harness = harness.reloaded();
+    harness.pass_ms(DAY_MS - 1);
+    assert_eq!(harness.fetch("t"), 1);
+    harness.pass_ms(600_001);
+    assert_eq!(harness.fetch("t"), -1);
 }
 
 #[test]
 fn a_topic_that_was_made_anew_has_no_offsets_of_its_predecessor() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 1);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 1);
     let mut request = commit("t", "", -1, 5);
     request.topics[0].topic_id = Uuid([9; 16]);
-    assert_eq!(send(&mut bench, request), ErrorCode::None);
-    assert_eq!(bench.fetch("t"), -1);
+    assert_eq!(send(&mut harness, request), ErrorCode::None);
+    assert_eq!(harness.fetch("t"), -1);
     let all = FetchRequest { group_id: GROUP.to_owned(), topics: None, ..FetchRequest::default() };
-    assert!(bench.groups.fetch(&all).unwrap().is_empty());
-    bench.commit_to("t", "", -1);
-    assert_eq!(bench.fetch("t"), 5);
+    assert!(harness.groups.fetch(&all).unwrap().is_empty());
+    harness.commit_to("t", "", -1);
+    assert_eq!(harness.fetch("t"), 5);
 }
 
 #[test]
 fn a_deleted_topics_offsets_go_with_it() {
-    let mut bench = Bench::new();
-    bench.commit_to("t", "", -1);
-    bench.commit_to("other", "", -1);
+    let mut harness = Harness::new();
+    harness.commit_to("t", "", -1);
+    harness.commit_to("other", "", -1);
     let gone = ["t".to_owned()];
-    bench.act(|groups, now, effects| groups.topics_deleted(now, &gone, effects));
-    let mut reloaded = bench.reloaded();
-    for bench in [&mut bench, &mut reloaded] {
-        assert_eq!((bench.fetch("t"), bench.fetch("other")), (-1, 5));
+    harness.act(|groups, now, effects| groups.topics_deleted(now, &gone, effects));
+    let mut reloaded = harness.reloaded();
+    for harness in [&mut harness, &mut reloaded] {
+        assert_eq!((harness.fetch("t"), harness.fetch("other")), (-1, 5));
     }
 }
 
 #[test]
 fn a_deletion_heard_of_late_spares_the_offsets_in_a_topic_of_the_same_name() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 1);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 1);
     let mut request = commit("t", "", -1, 5);
     request.topics[0].topic_id = topic_id("t");
-    assert_eq!(send(&mut bench, request), ErrorCode::None);
+    assert_eq!(send(&mut harness, request), ErrorCode::None);
     let gone = ["t".to_owned()];
-    bench.act(|groups, now, effects| groups.topics_deleted(now, &gone, effects));
-    assert_eq!(bench.fetch("t"), 5);
+    harness.act(|groups, now, effects| groups.topics_deleted(now, &gone, effects));
+    assert_eq!(harness.fetch("t"), 5);
 }
 
 #[test]
 fn of_two_transactions_offsets_the_one_written_last_counts_whichever_ends_first() {
     for (commits, offset) in [(true, 150), (false, 100)] {
-        let mut bench = Bench::new();
+        let mut harness = Harness::new();
         for (id, offset) in [(1, 100), (2, 150)] {
             let producer = Producer::new(id, 0);
-            let guard = bench.groups.begin_offsets(producer).unwrap();
+            let guard = harness.groups.begin_offsets(producer).unwrap();
             let request = commit("t", "", -1, offset);
-            let committed = bench.act(|groups, now, effects| {
+            let committed = harness.act(|groups, now, effects| {
                 groups.commit_in_transaction(now, &request, (producer, guard), effects)
             });
             assert_eq!(committed.unwrap()[0].partitions[0].1, ErrorCode::None);
@@ -289,9 +289,9 @@ fn of_two_transactions_offsets_the_one_written_last_counts_whichever_ends_first(
                 version: TransactionVersion::Classic,
                 partitions: Vec::new(),
             };
-            let ended = bench.act(|groups, now, fx| groups.end_transaction(now, &marker, fx));
+            let ended = harness.act(|groups, now, fx| groups.end_transaction(now, &marker, fx));
             assert_eq!(ended, Ok(()));
         }
-        assert_eq!(bench.fetch("t"), offset);
+        assert_eq!(harness.fetch("t"), offset);
     }
 }

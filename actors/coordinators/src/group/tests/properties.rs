@@ -48,7 +48,7 @@ fn event() -> impl Strategy<Value = Event> {
 
 /// The clients' side: who was told what.
 struct World {
-    bench: Bench,
+    harness: Harness,
     /// Member id, its generation as last told, its instance.
     members: Vec<(String, i32, Option<String>)>,
     /// Parked and answered JoinGroups, with the instance that asked.
@@ -70,7 +70,7 @@ impl World {
     /// Reads the answers that have come.
     fn learn(&mut self) {
         for (token, instance) in std::mem::take(&mut self.asked) {
-            let Some(reply) = self.bench.joins.remove(&token) else {
+            let Some(reply) = self.harness.joins.remove(&token) else {
                 self.asked.push((token, instance));
                 continue;
             };
@@ -99,9 +99,9 @@ impl World {
                 _ => {}
             }
         }
-        self.synced.retain(|token| self.bench.syncs.remove(token).is_none());
+        self.synced.retain(|token| self.harness.syncs.remove(token).is_none());
         // Every request is parked or answered.
-        let mut parked = self.bench.groups.parked();
+        let mut parked = self.harness.groups.parked();
         let mut waiting: Vec<Token> = self.asked.iter().map(|(token, _)| *token).collect();
         waiting.extend(&self.synced);
         parked.sort_unstable();
@@ -111,7 +111,7 @@ impl World {
 
     fn join(&mut self, request: JoinRequest) {
         let instance = request.instance_id.clone();
-        let token = self.bench.join(request);
+        let token = self.harness.join(request);
         self.asked.push((token, instance));
     }
 
@@ -119,7 +119,7 @@ impl World {
         let assignments =
             self.members.iter().map(|(id, _, _)| (id.clone(), share_of(id))).collect();
         let request = SyncRequest { assignments, instance_id, ..sync(id, generation) };
-        let token = self.bench.sync(request);
+        let token = self.harness.sync(request);
         self.synced.push(token);
     }
 
@@ -146,29 +146,29 @@ impl World {
             }
             Event::Heartbeat { member } => {
                 let (id, generation, _) = self.pick(member);
-                self.bench.heartbeat(&id, generation);
+                self.harness.heartbeat(&id, generation);
             }
             Event::Leave { member } => {
                 let (id, _, instance) = self.pick(member);
-                self.bench.leave(&id, instance.as_deref());
+                self.harness.leave(&id, instance.as_deref());
             }
             Event::LeaveInstance { instance } => {
-                self.bench.leave("", Some(&format!("i{instance}")));
+                self.harness.leave("", Some(&format!("i{instance}")));
             }
             Event::Commit { member, topic } => {
                 let (id, generation, _) = self.pick(member);
                 let topic = if topic { "t" } else { "u" };
-                let before = self.bench.fetch(topic);
-                let error = self.bench.commit_to(topic, &id, generation);
-                let kept = self.bench.fetch(topic);
+                let before = self.harness.fetch(topic);
+                let error = self.harness.commit_to(topic, &id, generation);
+                let kept = self.harness.fetch(topic);
                 assert_eq!(kept, if error == ErrorCode::None { 5 } else { before });
             }
             Event::SimpleCommit => {
-                self.bench.commit("", -1);
+                self.harness.commit("", -1);
             }
             Event::DeleteGroup => {
                 let names = [GROUP.to_owned()];
-                let gone = self.bench.act(|groups, now, fx| groups.delete(now, &names, fx));
+                let gone = self.harness.act(|groups, now, fx| groups.delete(now, &names, fx));
                 if gone[0].1 == ErrorCode::None {
                     self.leaders.clear();
                 }
@@ -176,22 +176,23 @@ impl World {
             Event::DeleteOffsets => {
                 let request =
                     OffsetDeleteRequest { group_id: GROUP.to_owned(), topics: vec![partitions()] };
-                let _ = self.bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
+                let _ =
+                    self.harness.act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
             }
-            Event::Pass { ms } => self.bench.pass_ms(ms),
+            Event::Pass { ms } => self.harness.pass_ms(ms),
             Event::Reload => {
                 // Generations that never reached the log may be given again, to other ids.
-                self.bench = self.bench.reloaded_with_tokens();
+                self.harness = self.harness.reloaded_with_tokens();
                 self.asked.clear();
                 self.synced.clear();
                 self.leaders.clear();
             }
         }
-        if self.bench.groups.is_empty() {
+        if self.harness.groups.is_empty() {
             self.leaders.clear();
         }
         self.learn();
-        self.bench.groups.check();
+        self.harness.groups.check();
     }
 }
 
@@ -203,7 +204,7 @@ proptest! {
     ) {
         let config = GroupConfig { max_size, ..GroupConfig::default() };
         let mut world = World {
-            bench: Bench::with(config),
+            harness: Harness::with(config),
             members: Vec::new(),
             asked: Vec::new(),
             synced: Vec::new(),
@@ -211,8 +212,8 @@ proptest! {
         };
         for event in events {
             world.happen(event);
-            let live = world.bench.groups.kept();
-            let replayed = world.bench.replayed().kept();
+            let live = world.harness.groups.kept();
+            let replayed = world.harness.replayed().kept();
             for (group, offsets, membership) in live {
                 let other = replayed.iter().find(|(name, _, _)| *name == group);
                 let (_, other_offsets, other_membership) = other.cloned().unwrap_or_default();
@@ -224,10 +225,10 @@ proptest! {
             }
         }
         // When nobody says anything any more, everything ends.
-        world.bench.pass_ms(400_000);
+        world.harness.pass_ms(400_000);
         world.learn();
         prop_assert!(world.asked.is_empty());
         prop_assert!(world.synced.is_empty());
-        prop_assert_eq!(world.bench.groups.timers(), 0);
+        prop_assert_eq!(world.harness.groups.timers(), 0);
     }
 }

@@ -9,7 +9,7 @@ use odeon_schema::metadata::{FeatureLevelRecord, RemoveTopicRecord};
 use odeon_schema::share::share_update_value::StateBatch;
 use odeon_schema::share::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdateValue};
 
-use super::harness::{Bench, GROUP, new_style, topic_id};
+use super::harness::{GROUP, Harness, new_style, topic_id};
 use crate::coordinators::record::versioned;
 use crate::group::message::{ConsumerHeartbeatReply, JOINING, LEAVING};
 use crate::group::share::{
@@ -19,20 +19,20 @@ use crate::group::share::{
 use crate::group::{GroupConfig, describe_record};
 
 /// A coordinator for groups of at most three members, and the topic `t` with two partitions.
-fn bench() -> Bench {
-    let mut bench = Bench::with(GroupConfig { share_max_size: 3, ..GroupConfig::default() });
+fn harness() -> Harness {
+    let mut harness = Harness::with(GroupConfig { share_max_size: 3, ..GroupConfig::default() });
     let level = FeatureLevelRecord {
         name: "share.version".to_owned(),
         feature_level: 1,
         ..Default::default()
     };
-    bench.change([level.into()]);
-    bench.grow_topic("t", 2);
-    bench
+    harness.change([level.into()]);
+    harness.grow_topic("t", 2);
+    harness
 }
 
 fn beat(
-    bench: &mut Bench,
+    harness: &mut Harness,
     member: &str,
     epoch: i32,
     topic: Option<&str>,
@@ -44,11 +44,11 @@ fn beat(
         topics: topic.map(|name| BTreeSet::from([name.to_owned()])),
         ..Default::default()
     };
-    bench.act(|groups, now, effects| groups.share_heartbeat(now, &request, effects))
+    harness.act(|groups, now, effects| groups.share_heartbeat(now, &request, effects))
 }
 
-fn join(bench: &mut Bench, member: &str) -> Result<ConsumerHeartbeatReply, ErrorCode> {
-    beat(bench, member, JOINING, Some("t"))
+fn join(harness: &mut Harness, member: &str) -> Result<ConsumerHeartbeatReply, ErrorCode> {
+    beat(harness, member, JOINING, Some("t"))
 }
 
 fn key(partition: i32) -> ShareKey {
@@ -66,86 +66,87 @@ fn state(start: i64, accepted: &[(i64, i64)]) -> ShareState {
 }
 
 fn load(
-    bench: &mut Bench,
+    harness: &mut Harness,
     partition: i32,
     leader_epoch: i32,
 ) -> Result<(StateVersion, ShareState), ErrorCode> {
     let request = StateRequest::Load(leader_epoch);
-    bench
+    harness
         .act(|groups, now, effects| groups.share_state(now, &key(partition), request, effects))
         .map(Option::unwrap)
 }
 
-fn write(bench: &mut Bench, version: StateVersion, state: ShareState) -> Result<(), ErrorCode> {
+fn write(harness: &mut Harness, version: StateVersion, state: ShareState) -> Result<(), ErrorCode> {
     let request = StateRequest::Write(version, state);
-    bench.act(|groups, now, effects| groups.share_state(now, &key(0), request, effects)).map(drop)
+    harness.act(|groups, now, effects| groups.share_state(now, &key(0), request, effects)).map(drop)
 }
 
-fn reset(bench: &mut Bench, offset: i64) -> Result<(), ErrorCode> {
+fn reset(harness: &mut Harness, offset: i64) -> Result<(), ErrorCode> {
     let offsets = StartOffsets::from([((topic_id("t"), 0), Some(offset))]);
-    bench.act(|groups, now, effects| {
-        groups
-            .with_share_group(GROUP, true, now, effects, |group, turn| group.reset(turn, &offsets))
+    harness.act(|groups, now, effects| {
+        groups.with_share_group(GROUP, true, now, effects, |group, context| {
+            group.reset(context, &offsets)
+        })
     })
 }
 
-fn delete(bench: &mut Bench) -> ErrorCode {
-    bench.act(|groups, now, effects| groups.delete(now, &[GROUP.to_owned()], effects))[0].1
+fn delete(harness: &mut Harness) -> ErrorCode {
+    harness.act(|groups, now, effects| groups.delete(now, &[GROUP.to_owned()], effects))[0].1
 }
 
 /// Keeps the last record of each key, unless it is a tombstone.
-fn compact(bench: &mut Bench) {
+fn compact(harness: &mut Harness) {
     let mut seen = BTreeSet::new();
-    bench.log.reverse();
-    bench.log.retain(|record| seen.insert(record.key.clone()) && record.value.is_some());
-    bench.log.reverse();
+    harness.log.reverse();
+    harness.log.retain(|record| seen.insert(record.key.clone()) && record.value.is_some());
+    harness.log.reverse();
 }
 
 #[test]
 fn members_get_partitions_without_revocation_and_expire() {
-    let bench = &mut bench();
+    let harness = &mut harness();
     let assigned = |indexes: &[i32]| Some(vec![(topic_id("t"), indexes.to_vec())]);
-    assert_eq!(join(bench, "a").unwrap().assignment, assigned(&[0, 1]));
-    assert_eq!(beat(bench, "a", 2, None).unwrap().assignment, None);
-    bench.pass_ms(1_000);
-    assert_eq!(join(bench, "b").unwrap().assignment, assigned(&[1]));
+    assert_eq!(join(harness, "a").unwrap().assignment, assigned(&[0, 1]));
+    assert_eq!(beat(harness, "a", 2, None).unwrap().assignment, None);
+    harness.pass_ms(1_000);
+    assert_eq!(join(harness, "b").unwrap().assignment, assigned(&[1]));
     // The second heartbeat is the retry after a lost response.
     for _ in 0..2 {
-        assert_eq!(beat(bench, "a", 2, None).unwrap().assignment, assigned(&[0]));
+        assert_eq!(beat(harness, "a", 2, None).unwrap().assignment, assigned(&[0]));
     }
-    assert_eq!(beat(bench, "a", 9, None), Err(ErrorCode::FencedMemberEpoch));
-    assert_eq!(join(bench, "c").unwrap().assignment, Some(Vec::new()));
-    assert_eq!(join(bench, "d"), Err(ErrorCode::GroupMaxSizeReached));
-    assert_eq!(reset(bench, 0), Err(ErrorCode::NonEmptyGroup));
-    assert_eq!(delete(bench), ErrorCode::NonEmptyGroup);
+    assert_eq!(beat(harness, "a", 9, None), Err(ErrorCode::FencedMemberEpoch));
+    assert_eq!(join(harness, "c").unwrap().assignment, Some(Vec::new()));
+    assert_eq!(join(harness, "d"), Err(ErrorCode::GroupMaxSizeReached));
+    assert_eq!(reset(harness, 0), Err(ErrorCode::NonEmptyGroup));
+    assert_eq!(delete(harness), ErrorCode::NonEmptyGroup);
 
-    let bench = &mut bench.reloaded();
-    bench.pass_ms(44_000);
-    beat(bench, "a", 3, None).unwrap();
-    bench.pass_ms(1_000);
-    assert_eq!(beat(bench, "b", 3, None), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(beat(bench, "a", 4, None).unwrap().assignment, assigned(&[0, 1]));
+    let harness = &mut harness.reloaded();
+    harness.pass_ms(44_000);
+    beat(harness, "a", 3, None).unwrap();
+    harness.pass_ms(1_000);
+    assert_eq!(beat(harness, "b", 3, None), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(beat(harness, "a", 4, None).unwrap().assignment, assigned(&[0, 1]));
 }
 
 #[test]
 fn rejected_requests_write_nothing() {
-    let mut disabled = Bench::new();
+    let mut disabled = Harness::new();
     assert_eq!(join(&mut disabled, "a"), Err(ErrorCode::UnsupportedVersion));
     assert_eq!(reset(&mut disabled, 0), Err(ErrorCode::UnsupportedVersion));
-    let mut bench = bench();
-    assert_eq!(join(&mut bench, &"a".repeat(1_025)), Err(ErrorCode::InvalidRequest));
-    assert_eq!(beat(&mut bench, "a", JOINING, None), Err(ErrorCode::InvalidRequest));
-    assert_eq!(load(&mut bench, 0, 0), Err(GroupIdNotFound));
-    bench.grow_topic("t", MAX_GROUP_PARTITIONS as i32 + 1);
-    assert_eq!(join(&mut bench, "a"), Err(ErrorCode::GroupMaxSizeReached));
-    for bench in [disabled, bench] {
-        assert!(bench.log.is_empty() && bench.groups.is_empty());
+    let mut harness = harness();
+    assert_eq!(join(&mut harness, &"a".repeat(1_025)), Err(ErrorCode::InvalidRequest));
+    assert_eq!(beat(&mut harness, "a", JOINING, None), Err(ErrorCode::InvalidRequest));
+    assert_eq!(load(&mut harness, 0, 0), Err(GroupIdNotFound));
+    harness.grow_topic("t", MAX_GROUP_PARTITIONS as i32 + 1);
+    assert_eq!(join(&mut harness, "a"), Err(ErrorCode::GroupMaxSizeReached));
+    for harness in [disabled, harness] {
+        assert!(harness.log.is_empty() && harness.groups.is_empty());
     }
 }
 
 #[test]
 fn an_id_belongs_to_one_kind_of_group() {
-    let (mut share, mut classic) = (bench(), bench());
+    let (mut share, mut classic) = (harness(), harness());
     reset(&mut share, 0).unwrap();
     assert_eq!(share.commit("", -1), GroupIdNotFound);
     assert_eq!(share.join_now(new_style()).error, ErrorCode::InconsistentGroupProtocol);
@@ -158,72 +159,72 @@ fn an_id_belongs_to_one_kind_of_group() {
 
 #[test]
 fn an_empty_group_never_expires_and_only_added_partitions_start_at_zero() {
-    let bench = &mut bench();
-    reset(bench, 7).unwrap();
-    bench.pass_ms(2 * bench.config.offsets_retention_ms);
-    bench.grow_topic("t", 3);
-    join(bench, "a").unwrap();
-    let starts = [0, 1, 2].map(|partition| load(bench, partition, 0).unwrap().1.start_offset);
+    let harness = &mut harness();
+    reset(harness, 7).unwrap();
+    harness.pass_ms(2 * harness.config.offsets_retention_ms);
+    harness.grow_topic("t", 3);
+    join(harness, "a").unwrap();
+    let starts = [0, 1, 2].map(|partition| load(harness, partition, 0).unwrap().1.start_offset);
     assert_eq!(starts, [Some(7), None, Some(0)]);
 }
 
 #[test]
 fn at_the_limit_a_new_group_is_rejected_and_an_existing_one_takes_members() {
-    let bench = &mut bench();
-    bench.config.limit.set_max(0);
-    assert_eq!(join(bench, "a"), Err(ErrorCode::PolicyViolation));
-    assert_eq!(reset(bench, 0), Err(ErrorCode::PolicyViolation));
-    bench.config.limit.set_max(u64::MAX);
-    join(bench, "a").unwrap();
-    bench.config.limit.set_max(1);
-    join(bench, "b").unwrap();
+    let harness = &mut harness();
+    harness.config.limit.set_max(0);
+    assert_eq!(join(harness, "a"), Err(ErrorCode::PolicyViolation));
+    assert_eq!(reset(harness, 0), Err(ErrorCode::PolicyViolation));
+    harness.config.limit.set_max(u64::MAX);
+    join(harness, "a").unwrap();
+    harness.config.limit.set_max(1);
+    join(harness, "b").unwrap();
 }
 
 #[test]
 fn delayed_and_fenced_writes_never_replace_a_newer_state() {
-    let bench = &mut bench();
-    reset(bench, 0).unwrap();
-    let mut old = load(bench, 0, 1).unwrap().0;
+    let harness = &mut harness();
+    reset(harness, 0).unwrap();
+    let mut old = load(harness, 0, 1).unwrap().0;
     let delayed = old.advance();
-    write(bench, old.advance(), state(5, &[(7, 8)])).unwrap();
-    let bench = &mut bench.reloaded();
-    write(bench, delayed, state(1, &[])).unwrap();
-    assert_eq!(load(bench, 0, 1).unwrap().1, state(5, &[(7, 8)]));
-    assert_eq!(write(bench, old.advance(), state(9, &[])), Err(FencedStateEpoch));
-    load(bench, 0, 2).unwrap();
-    assert_eq!(load(bench, 0, 1), Err(FencedLeaderEpoch));
-    assert_eq!(write(bench, old.advance(), state(9, &[])), Err(FencedLeaderEpoch));
+    write(harness, old.advance(), state(5, &[(7, 8)])).unwrap();
+    let harness = &mut harness.reloaded();
+    write(harness, delayed, state(1, &[])).unwrap();
+    assert_eq!(load(harness, 0, 1).unwrap().1, state(5, &[(7, 8)]));
+    assert_eq!(write(harness, old.advance(), state(9, &[])), Err(FencedStateEpoch));
+    load(harness, 0, 2).unwrap();
+    assert_eq!(load(harness, 0, 1), Err(FencedLeaderEpoch));
+    assert_eq!(write(harness, old.advance(), state(9, &[])), Err(FencedLeaderEpoch));
 
     // The new group's state epoch reaches that of the old writer again.
-    assert_eq!(delete(bench), ErrorCode::None);
+    assert_eq!(delete(harness), ErrorCode::None);
     for _ in 0..3 {
-        reset(bench, 0).unwrap();
-        assert_eq!(write(bench, old.advance(), state(9, &[])), Err(FencedStateEpoch));
+        reset(harness, 0).unwrap();
+        assert_eq!(write(harness, old.advance(), state(9, &[])), Err(FencedStateEpoch));
     }
 }
 
 #[test]
 fn the_largest_state_fits_and_invalid_ones_are_rejected() {
-    let bench = &mut bench();
-    reset(bench, 0).unwrap();
-    let mut version = load(bench, 0, 0).unwrap().0;
+    let harness = &mut harness();
+    reset(harness, 0).unwrap();
+    let mut version = load(harness, 0, 0).unwrap().0;
     let ranges: Vec<_> =
         ((1_i64 << 60)..).map(|offset| (offset, offset)).take(MAX_STATE_RANGES + 1).collect();
     for invalid in [state(0, &ranges), state(5, &[(4, 6)]), state(0, &[(1, 3), (3, 4)])] {
-        assert_eq!(write(bench, version.advance(), invalid), Err(ErrorCode::UnknownServerError));
+        assert_eq!(write(harness, version.advance(), invalid), Err(ErrorCode::UnknownServerError));
     }
     let largest = state(0, &ranges[1..]);
     odeon_mesh::encode(&largest, odeon_mesh::MAX_MESSAGE_BYTES - 4_096).unwrap();
-    write(bench, version.advance(), largest).unwrap();
+    write(harness, version.advance(), largest).unwrap();
 }
 
 #[test]
 fn the_stored_state_keeps_its_format() {
-    let bench = &mut bench();
-    reset(bench, 0).unwrap();
-    let mut version = load(bench, 0, 3).unwrap().0;
-    write(bench, version.advance(), state(5, &[(7, 8)])).unwrap();
-    let record = bench.log.last().unwrap();
+    let harness = &mut harness();
+    reset(harness, 0).unwrap();
+    let mut version = load(harness, 0, 3).unwrap().0;
+    write(harness, version.advance(), state(5, &[(7, 8)])).unwrap();
+    let record = harness.log.last().unwrap();
     assert_eq!(format!("{:x}", record.key), "27100001677400000000000000000000000000000000000000");
     // The version; the sequence and two epochs; the start offset; two unused timestamps; one range.
     let value = "0000 00000001 00000001 00000003 0000000000000005 0000000000000000 0000000000000000 \
@@ -235,29 +236,29 @@ fn the_stored_state_keeps_its_format() {
 
 #[test]
 fn a_compacted_log_restores_the_group_and_deletions_leave_nothing() {
-    let (rng, bench) = (Rng::from_seed(1), &mut bench());
-    bench.grow_topic("u", 5);
+    let (rng, harness) = (Rng::from_seed(1), &mut harness());
+    harness.grow_topic("u", 5);
     for _ in 0..300 {
         let [member, action, delay, ..] = rng.bytes16();
         let (epoch, topic) =
             [(JOINING, "t"), (JOINING, "u"), (LEAVING, "t")][usize::from(action % 3)];
-        if let Ok(reply) = beat(bench, &(member % 4).to_string(), epoch, Some(topic)) {
+        if let Ok(reply) = beat(harness, &(member % 4).to_string(), epoch, Some(topic)) {
             assert!(reply.assignment.iter().flatten().all(|(id, _)| *id == topic_id(topic)));
         }
-        bench.pass_ms(i64::from(delay) * 20);
-        compact(bench);
-        let other = bench.reloaded().groups;
-        assert_eq!(other.describe_share_group(GROUP), bench.groups.describe_share_group(GROUP));
-        assert_eq!(other.share_offsets(GROUP), bench.groups.share_offsets(GROUP));
+        harness.pass_ms(i64::from(delay) * 20);
+        compact(harness);
+        let other = harness.reloaded().groups;
+        assert_eq!(other.describe_share_group(GROUP), harness.groups.describe_share_group(GROUP));
+        assert_eq!(other.share_offsets(GROUP), harness.groups.share_offsets(GROUP));
     }
-    bench.change([RemoveTopicRecord { topic_id: topic_id("t"), ..Default::default() }.into()]);
-    bench.act(|groups, now, effects| groups.topics_deleted(now, &["t".to_owned()], effects));
-    assert_eq!(load(bench, 0, 0), Err(ErrorCode::UnknownTopicOrPartition));
-    bench.pass_ms(45_000);
-    assert_eq!(delete(bench), ErrorCode::None);
-    assert!(bench.groups.is_empty() && bench.replayed().is_empty());
-    compact(bench);
-    assert_eq!((bench.log.len(), bench.groups.timers()), (0, 0));
+    harness.change([RemoveTopicRecord { topic_id: topic_id("t"), ..Default::default() }.into()]);
+    harness.act(|groups, now, effects| groups.topics_deleted(now, &["t".to_owned()], effects));
+    assert_eq!(load(harness, 0, 0), Err(ErrorCode::UnknownTopicOrPartition));
+    harness.pass_ms(45_000);
+    assert_eq!(delete(harness), ErrorCode::None);
+    assert!(harness.groups.is_empty() && harness.replayed().is_empty());
+    compact(harness);
+    assert_eq!((harness.log.len(), harness.groups.timers()), (0, 0));
 }
 
 #[test]

@@ -8,44 +8,44 @@ use crate::group::message::{HeartbeatRequest, JoinRequest, SyncRequest};
 use crate::group::{GroupConfig, GroupState};
 
 /// A stable group of the static members `a` and `b`: the leader first, as (instance, member id).
-fn stable_pair(bench: &mut Bench) -> [(&'static str, String); 2] {
-    let tokens = ["a", "b"].map(|instance| (instance, bench.join(static_member(instance))));
-    bench.pass_ms(10_000);
-    let replies = tokens.map(|(instance, token)| (instance, bench.joined(token)));
+fn stable_pair(harness: &mut Harness) -> [(&'static str, String); 2] {
+    let tokens = ["a", "b"].map(|instance| (instance, harness.join(static_member(instance))));
+    harness.pass_ms(10_000);
+    let replies = tokens.map(|(instance, token)| (instance, harness.joined(token)));
     let mut pair = replies.clone().map(|(instance, reply)| (instance, reply.member_id));
     if replies[1].1.leader == pair[1].1 {
         pair.reverse();
     }
-    let waiting = bench.sync(sync(&pair[1].1, 1));
+    let waiting = harness.sync(sync(&pair[1].1, 1));
     let assignments = pair.iter().map(|(name, id)| (id.clone(), share_of(name))).collect();
-    bench.sync_now(SyncRequest { assignments, ..sync(&pair[0].1, 1) });
-    bench.synced(waiting);
+    harness.sync_now(SyncRequest { assignments, ..sync(&pair[0].1, 1) });
+    harness.synced(waiting);
     pair
 }
 
 #[test]
 fn a_static_member_needs_no_second_round_and_is_named_after_its_instance() {
-    let mut bench = Bench::new();
-    let token = bench.join(static_member("a"));
-    bench.pass_ms(10_000);
-    let reply = bench.joined(token);
+    let mut harness = Harness::new();
+    let token = harness.join(static_member("a"));
+    harness.pass_ms(10_000);
+    let reply = harness.joined(token);
     assert!(reply.member_id.starts_with("a-"), "{}", reply.member_id);
     assert_eq!(reply.members[0].instance_id.as_deref(), Some("a"));
 }
 
 #[test]
 fn a_static_member_that_rejoins_keeps_its_share_without_a_rebalance() {
-    let mut bench = Bench::new();
-    let [leader, follower] = stable_pair(&mut bench);
-    let records = bench.log.len();
-    let reply = bench.join_now(static_member(follower.0));
+    let mut harness = Harness::new();
+    let [leader, follower] = stable_pair(&mut harness);
+    let records = harness.log.len();
+    let reply = harness.join_now(static_member(follower.0));
     assert_eq!((reply.error, reply.generation), (ErrorCode::None, 1));
     assert_ne!(reply.member_id, follower.1);
     assert_eq!(reply.leader, leader.1);
-    assert_eq!(bench.state(), GroupState::Stable);
-    assert_eq!(bench.log.len(), records + 1, "the new id is kept");
-    assert_eq!(bench.sync_now(sync(&reply.member_id, 1)).assignment, share_of(follower.0));
-    let mut reloaded = bench.reloaded();
+    assert_eq!(harness.state(), GroupState::Stable);
+    assert_eq!(harness.log.len(), records + 1, "the new id is kept");
+    assert_eq!(harness.sync_now(sync(&reply.member_id, 1)).assignment, share_of(follower.0));
+    let mut reloaded = harness.reloaded();
     assert_eq!(reloaded.heartbeat(&reply.member_id, 1), ErrorCode::None);
     assert_eq!(reloaded.heartbeat(&follower.1, 1), ErrorCode::UnknownMemberId);
 }
@@ -54,24 +54,24 @@ fn a_static_member_that_rejoins_keeps_its_share_without_a_rebalance() {
 fn a_static_leader_that_rejoins_is_told_to_leave_the_assignment_alone() {
     // supports skip_assignment: skipped, shows itself as the leader, sees the members
     for (supports, wanted) in [(true, (true, true, 2)), (false, (false, false, 0))] {
-        let mut bench = Bench::new();
-        let [leader, _] = stable_pair(&mut bench);
+        let mut harness = Harness::new();
+        let [leader, _] = stable_pair(&mut harness);
         let request = JoinRequest { supports_skip_assignment: supports, ..static_member(leader.0) };
-        let reply = bench.join_now(request);
+        let reply = harness.join_now(request);
         let leads = reply.leader == reply.member_id;
         assert_eq!((reply.skip_assignment, leads, reply.members.len()), wanted);
         if !leads {
             assert_eq!(reply.leader, leader.1, "the id of before, so that nobody leads");
         }
-        assert_eq!(bench.sync_now(sync(&reply.member_id, 1)).assignment, share_of(leader.0));
+        assert_eq!(harness.sync_now(sync(&reply.member_id, 1)).assignment, share_of(leader.0));
     }
 }
 
 #[test]
 fn the_old_holder_of_an_instance_is_fenced_everywhere() {
-    let mut bench = Bench::new();
-    let [_, (instance, old)] = stable_pair(&mut bench);
-    bench.join_now(static_member(instance));
+    let mut harness = Harness::new();
+    let [_, (instance, old)] = stable_pair(&mut harness);
+    harness.join_now(static_member(instance));
     let instance_id = Some(instance.to_owned());
     let heartbeat = HeartbeatRequest {
         group_id: GROUP.to_owned(),
@@ -80,38 +80,38 @@ fn the_old_holder_of_an_instance_is_fenced_everywhere() {
         generation: 1,
     };
     let fenced = ErrorCode::FencedInstanceId;
-    assert_eq!(bench.act(|groups, now, fx| groups.heartbeat(now, &heartbeat, fx)), fenced);
+    assert_eq!(harness.act(|groups, now, fx| groups.heartbeat(now, &heartbeat, fx)), fenced);
     let request = SyncRequest { instance_id: instance_id.clone(), ..sync(&old, 1) };
-    assert_eq!(bench.sync_now(request).error, fenced);
+    assert_eq!(harness.sync_now(request).error, fenced);
     let request = JoinRequest { member_id: old.clone(), ..static_member(instance) };
-    assert_eq!(bench.join_now(request).error, fenced);
-    assert_eq!(bench.leave(&old, Some(instance)), fenced);
+    assert_eq!(harness.join_now(request).error, fenced);
+    assert_eq!(harness.leave(&old, Some(instance)), fenced);
     let mut request = commit("t", &old, 1, 9);
     request.instance_id = instance_id;
-    assert_eq!(bench.act(|groups, now, fx| groups.commit(now, request, fx)), Err(fenced));
+    assert_eq!(harness.act(|groups, now, fx| groups.commit(now, request, fx)), Err(fenced));
     // Without its instance id it is nobody.
-    assert_eq!(bench.heartbeat(&old, 1), ErrorCode::UnknownMemberId);
+    assert_eq!(harness.heartbeat(&old, 1), ErrorCode::UnknownMemberId);
 }
 
 #[test]
 fn the_old_holders_parked_requests_end_fenced() {
-    let mut bench = Bench::new();
-    let parked = bench.join(static_member("a"));
-    let newer = bench.join(static_member("a"));
-    assert_eq!(bench.joined(parked).error, ErrorCode::FencedInstanceId);
-    bench.pass_ms(20_000);
-    assert_eq!(bench.joined(newer).members.len(), 1);
+    let mut harness = Harness::new();
+    let parked = harness.join(static_member("a"));
+    let newer = harness.join(static_member("a"));
+    assert_eq!(harness.joined(parked).error, ErrorCode::FencedInstanceId);
+    harness.pass_ms(20_000);
+    assert_eq!(harness.joined(newer).members.len(), 1);
 
-    let mut bench = Bench::new();
-    let tokens = ["a", "b"].map(|instance| (instance, bench.join(static_member(instance))));
-    bench.pass_ms(10_000);
-    let replies = tokens.map(|(instance, token)| (instance, bench.joined(token)));
+    let mut harness = Harness::new();
+    let tokens = ["a", "b"].map(|instance| (instance, harness.join(static_member(instance))));
+    harness.pass_ms(10_000);
+    let replies = tokens.map(|(instance, token)| (instance, harness.joined(token)));
     let (instance, follower) =
         replies.into_iter().find(|(_, reply)| reply.members.is_empty()).unwrap();
-    let waiting = bench.sync(sync(&follower.member_id, 1));
-    bench.join(static_member(instance));
-    assert_eq!(bench.synced(waiting).error, ErrorCode::FencedInstanceId);
-    assert_eq!(bench.state(), GroupState::PreparingRebalance, "the leader knows the old id");
+    let waiting = harness.sync(sync(&follower.member_id, 1));
+    harness.join(static_member(instance));
+    assert_eq!(harness.synced(waiting).error, ErrorCode::FencedInstanceId);
+    assert_eq!(harness.state(), GroupState::PreparingRebalance, "the leader knows the old id");
 }
 
 #[test]
@@ -119,33 +119,33 @@ fn a_rejoin_that_changes_the_strategy_is_a_rebalance() {
     let both = |first: &str, second: &str| {
         [first, second].map(|name| (name.to_owned(), subscription("t"))).to_vec()
     };
-    let mut bench = Bench::new();
+    let mut harness = Harness::new();
     let request = JoinRequest { protocols: both("range", "sticky"), ..static_member("a") };
-    let token = bench.join(request.clone());
-    bench.pass_ms(10_000);
-    bench.finish(&[token]);
-    let same = bench.join_now(request);
+    let token = harness.join(request.clone());
+    harness.pass_ms(10_000);
+    harness.finish(&[token]);
+    let same = harness.join_now(request);
     assert_eq!(same.error, ErrorCode::None);
     let changed = JoinRequest { protocols: both("sticky", "range"), ..static_member("a") };
-    let reply = bench.join_now(changed);
+    let reply = harness.join_now(changed);
     assert_eq!((reply.generation, reply.protocol.as_deref()), (2, Some("sticky")));
 }
 
 #[test]
 fn a_static_member_is_removed_by_its_instance_id() {
-    let mut bench = Bench::new();
-    let [(leader, _), (instance, id)] = stable_pair(&mut bench);
-    assert_eq!(bench.leave("", Some("nobody")), ErrorCode::UnknownMemberId);
-    assert_eq!(bench.leave("", None), ErrorCode::UnknownMemberId);
-    assert_eq!(bench.leave("", Some(instance)), ErrorCode::None);
-    assert_eq!(bench.leave(&id, Some(instance)), ErrorCode::UnknownMemberId);
-    assert_eq!(bench.leave("", Some(leader)), ErrorCode::None);
-    assert_eq!(bench.state(), GroupState::Empty);
+    let mut harness = Harness::new();
+    let [(leader, _), (instance, id)] = stable_pair(&mut harness);
+    assert_eq!(harness.leave("", Some("nobody")), ErrorCode::UnknownMemberId);
+    assert_eq!(harness.leave("", None), ErrorCode::UnknownMemberId);
+    assert_eq!(harness.leave("", Some(instance)), ErrorCode::None);
+    assert_eq!(harness.leave(&id, Some(instance)), ErrorCode::UnknownMemberId);
+    assert_eq!(harness.leave("", Some(leader)), ErrorCode::None);
+    assert_eq!(harness.state(), GroupState::Empty);
 }
 
 #[test]
 fn static_members_outlive_a_rebalance_that_they_missed_until_their_session_ends() {
-    let mut bench = Bench::with(GroupConfig::default());
+    let mut harness = Harness::with(GroupConfig::default());
     let mut instances = Vec::new();
     for instance in ["a", "b"] {
         let request = JoinRequest {
@@ -154,35 +154,35 @@ fn static_members_outlive_a_rebalance_that_they_missed_until_their_session_ends(
             protocols: vec![("range".to_owned(), Bytes::new())],
             ..static_member(instance)
         };
-        instances.push(bench.join(request));
+        instances.push(harness.join(request));
     }
-    bench.pass_ms(15_000);
-    let ids = bench.finish(&instances);
+    harness.pass_ms(15_000);
+    let ids = harness.finish(&instances);
     let request = JoinRequest {
         session_timeout_ms: 100_000,
         rebalance_timeout_ms: 20_000,
         ..rejoin(&ids[0])
     };
-    let token = bench.join(request);
-    bench.pass_ms(20_000);
-    let reply = bench.joined(token);
+    let token = harness.join(request);
+    harness.pass_ms(20_000);
+    let reply = harness.joined(token);
     assert_eq!((reply.generation, reply.members.len()), (2, 2), "the one that is away counts");
 }
 
 #[test]
 fn static_members_that_want_no_time_to_rejoin_hold_up_nobody() {
-    let mut bench = Bench::new();
+    let mut harness = Harness::new();
     // The slower one's time counts for both as long as it is there.
     let tokens = [("a", 0), ("b", 60_000)].map(|(instance, rebalance_timeout_ms)| {
-        bench.join(JoinRequest { rebalance_timeout_ms, ..static_member(instance) })
+        harness.join(JoinRequest { rebalance_timeout_ms, ..static_member(instance) })
     });
-    bench.pass_ms(5_000);
-    let ids = bench.finish(&tokens);
-    assert_eq!(bench.leave(&ids[1], Some("b")), ErrorCode::None);
+    harness.pass_ms(5_000);
+    let ids = harness.finish(&tokens);
+    assert_eq!(harness.leave(&ids[1], Some("b")), ErrorCode::None);
     // Nobody is back yet; time goes on all the same.
-    bench.pass_ms(3_000);
-    assert_eq!(bench.state(), GroupState::PreparingRebalance);
-    let back = bench.join(JoinRequest { member_id: ids[0].clone(), ..static_member("a") });
-    bench.pass_ms(3_000);
-    assert_eq!(bench.joined(back).members.len(), 1);
+    harness.pass_ms(3_000);
+    assert_eq!(harness.state(), GroupState::PreparingRebalance);
+    let back = harness.join(JoinRequest { member_id: ids[0].clone(), ..static_member("a") });
+    harness.pass_ms(3_000);
+    assert_eq!(harness.joined(back).members.len(), 1);
 }

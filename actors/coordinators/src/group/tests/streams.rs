@@ -19,21 +19,21 @@ use crate::group::reconciled::partitions::each;
 use crate::group::streams::*;
 
 /// A coordinator with streams groups enabled, and the topics of [`counting`].
-fn bench(partitions: i32) -> Bench {
-    let mut bench = Bench::new();
-    bench.change([MetadataRecord::FeatureLevel(FeatureLevelRecord {
+fn harness(partitions: i32) -> Harness {
+    let mut harness = Harness::new();
+    harness.change([MetadataRecord::FeatureLevel(FeatureLevelRecord {
         name: "streams.version".to_owned(),
         feature_level: 1,
         ..Default::default()
     })]);
-    configure(&mut bench, "streams.initial.rebalance.delay.ms", "0");
-    bench.grow_topic("t", partitions);
-    bench.grow_topic("changelog", partitions);
-    bench
+    configure(&mut harness, "streams.initial.rebalance.delay.ms", "0");
+    harness.grow_topic("t", partitions);
+    harness.grow_topic("changelog", partitions);
+    harness
 }
 
-fn configure(bench: &mut Bench, name: &str, value: &str) {
-    bench.change([MetadataRecord::Config(ConfigRecord {
+fn configure(harness: &mut Harness, name: &str, value: &str) {
+    harness.change([MetadataRecord::Config(ConfigRecord {
         resource_type: 32,
         resource_name: GROUP.to_owned(),
         name: name.to_owned(),
@@ -63,14 +63,17 @@ fn topology(subtopologies: Vec<Subtopology>) -> Result<Topology, Refusal> {
     Topology::new(StreamsGroupTopologyValue { subtopologies, ..Default::default() })
 }
 
-fn send(bench: &mut Bench, request: &StreamsHeartbeat) -> Result<StreamsHeartbeatReply, ErrorCode> {
-    bench
+fn send(
+    harness: &mut Harness,
+    request: &StreamsHeartbeat,
+) -> Result<StreamsHeartbeatReply, ErrorCode> {
+    harness
         .act(|groups, now, effects| groups.streams_heartbeat(now, request, effects))
         .map_err(|refusal| refusal.code)
 }
 
-fn describe(bench: &Bench) -> DescribedStreamsGroup {
-    bench.groups.describe_streams(GROUP).unwrap()
+fn describe(harness: &Harness) -> DescribedStreamsGroup {
+    harness.groups.describe_streams(GROUP).unwrap()
 }
 
 fn statuses(reply: &StreamsHeartbeatReply) -> Vec<Status> {
@@ -78,16 +81,16 @@ fn statuses(reply: &StreamsHeartbeatReply) -> Vec<Status> {
 }
 
 /// Restarts the coordinator from a compacted log.
-fn compact_and_reload(bench: &mut Bench) {
-    let keys = bench.log.iter().enumerate().map(|(index, record)| (record.key.clone(), index));
+fn compact_and_reload(harness: &mut Harness) {
+    let keys = harness.log.iter().enumerate().map(|(index, record)| (record.key.clone(), index));
     let latest: BTreeMap<_, _> = keys.collect();
-    let log = std::mem::take(&mut bench.log).into_iter().enumerate();
+    let log = std::mem::take(&mut harness.log).into_iter().enumerate();
     let kept =
         log.filter(|(index, record)| latest[&record.key] == *index && record.value.is_some());
-    bench.log = kept.map(|(_, record)| record).collect();
-    let before = bench.groups.kept_consumers();
-    *bench = bench.reloaded();
-    assert_eq!(bench.groups.kept_consumers(), before);
+    harness.log = kept.map(|(_, record)| record).collect();
+    let before = harness.groups.kept_consumers();
+    *harness = harness.reloaded();
+    assert_eq!(harness.groups.kept_consumers(), before);
 }
 
 /// A stream thread. Like Java's, it reports its tasks only after a change or a failed heartbeat.
@@ -135,9 +138,9 @@ impl Thread {
         }
     }
 
-    fn beat(&mut self, bench: &mut Bench) -> Result<StreamsHeartbeatReply, ErrorCode> {
+    fn beat(&mut self, harness: &mut Harness) -> Result<StreamsHeartbeatReply, ErrorCode> {
         let request = self.request();
-        let reply = send(bench, &request).inspect_err(|_| self.reset())?;
+        let reply = send(harness, &request).inspect_err(|_| self.reset())?;
         self.epoch = reply.member_epoch;
         self.reported = request.owned.or(self.reported.take());
         if reply.assignment.is_some() {
@@ -153,9 +156,9 @@ impl Thread {
         }
     }
 
-    fn leave(&mut self, bench: &mut Bench) {
+    fn leave(&mut self, harness: &mut Harness) {
         self.epoch = if self.join.instance_id.is_some() { -2 } else { -1 };
-        let _ = send(bench, &self.request());
+        let _ = send(harness, &self.request());
         self.reset();
     }
 
@@ -170,15 +173,15 @@ impl Thread {
 }
 
 /// Sends heartbeats until exactly these threads form a stable group.
-fn settle(bench: &mut Bench, threads: &mut [Thread]) {
+fn settle(harness: &mut Harness, threads: &mut [Thread]) {
     for _ in 0..40 {
-        bench.pass_ms(5_000);
+        harness.pass_ms(5_000);
         for thread in &mut *threads {
             thread.apply();
-            let _ = thread.beat(bench);
+            let _ = thread.beat(harness);
             thread.apply();
         }
-        let group = describe(bench);
+        let group = describe(harness);
         if group.state == "Stable"
             && group.members.len() == threads.len()
             && threads.iter().all(|thread| thread.epoch == group.group_epoch)
@@ -186,5 +189,5 @@ fn settle(bench: &mut Bench, threads: &mut [Thread]) {
             return;
         }
     }
-    panic!("the group does not become stable: {:?}", describe(bench));
+    panic!("the group does not become stable: {:?}", describe(harness));
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use odeon_model::{ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
 
-use super::{Refusal, Turn};
+use super::{DecisionContext, Refusal};
 use crate::producer_ids::Producer;
 use crate::transaction::message::*;
 use crate::transaction::record;
@@ -73,15 +73,15 @@ impl Transaction {
     }
 
     /// Appends the current state to the log.
-    pub(super) fn save(&self, turn: &mut Turn<'_>, id: &str) {
+    pub(super) fn save(&self, context: &mut DecisionContext<'_>, id: &str) {
         // Encoding cannot fail: the lengths of the id and the topic names were checked when they were created.
-        turn.effects.records.extend(record::encode(id, Some(self)));
+        context.effects.records.extend(record::encode(id, Some(self)));
     }
 
     /// Handles InitProducerId, which fences earlier producers.
     pub(super) fn init(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &str,
         request: &InitRequest,
     ) -> Result<Producer, Refusal> {
@@ -97,17 +97,17 @@ impl Transaction {
                 if expected.is_some_and(|expected| expected != self.producer) {
                     return Err(ErrorCode::ProducerFenced.into());
                 }
-                self.fence(turn, id);
+                self.fence(context, id);
                 // The client retries, and gets its epoch after the abort.
                 return Err(ErrorCode::ConcurrentTransactions.into());
             }
-            _ => self.renew(turn, expected)?,
+            _ => self.renew(context, expected)?,
         }
         self.enter(TransactionState::Empty);
         self.timeout_ms = request.timeout_ms;
         self.start_ms = -1;
-        self.last_update_ms = turn.now.wall_ms;
-        self.save(turn, id);
+        self.last_update_ms = context.now.wall_ms;
+        self.save(context, id);
         Ok(self.producer)
     }
 
@@ -119,7 +119,11 @@ impl Transaction {
 
     /// Gives the producer its next epoch, or a new id if its epochs are exhausted or its id is below the cluster's
     /// range.
-    fn renew(&mut self, turn: &mut Turn<'_>, expected: Option<Producer>) -> Result<(), Refusal> {
+    fn renew(
+        &mut self,
+        context: &mut DecisionContext<'_>,
+        expected: Option<Producer>,
+    ) -> Result<(), Refusal> {
         let current = self.producer;
         match expected {
             Some(expected) if expected != current => {
@@ -132,8 +136,8 @@ impl Transaction {
             }
             _ => {}
         }
-        self.producer = match current.epoch >= LAST_EPOCH || current.id < turn.min_producer_id {
-            true => Producer::new(turn.take_producer_id()?, 0),
+        self.producer = match current.epoch >= LAST_EPOCH || current.id < context.min_producer_id {
+            true => Producer::new(context.take_producer_id()?, 0),
             false => Producer::new(current.id, current.epoch + 1),
         };
         self.previous_id = current.id;
@@ -164,7 +168,7 @@ impl Transaction {
     /// Adds partitions to the transaction, and starts one if none is open.
     pub(super) fn add(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &str,
         partitions: Vec<TopicPartition>,
         version: TransactionVersion,
@@ -179,14 +183,14 @@ impl Transaction {
         next.enter(TransactionState::Ongoing);
         next.previous_id = next.producer.id;
         next.version = version;
-        next.last_update_ms = turn.now.wall_ms;
+        next.last_update_ms = context.now.wall_ms;
         if !is_open {
-            next.start_ms = turn.now.wall_ms;
+            next.start_ms = context.now.wall_ms;
         }
         let record = record::encode(id, Some(&next))
             .filter(|record| record.size_bytes() <= max_record_bytes)
             .ok_or(ErrorCode::RecordListTooLarge)?;
-        turn.effects.records.push(record);
+        context.effects.records.push(record);
         *self = next;
         Ok(())
     }
@@ -194,19 +198,19 @@ impl Transaction {
     /// Commits or aborts the transaction.
     pub(super) fn end(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &str,
         request: &EndRequest,
     ) -> Result<Producer, Refusal> {
         match request.version {
-            TransactionVersion::Classic => self.end_classic(turn, id, request),
-            TransactionVersion::EpochBump => self.end_and_bump(turn, id, request),
+            TransactionVersion::Classic => self.end_classic(context, id, request),
+            TransactionVersion::EpochBump => self.end_and_bump(context, id, request),
         }
     }
 
     fn end_classic(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &str,
         request: &EndRequest,
     ) -> Result<Producer, Refusal> {
@@ -218,7 +222,7 @@ impl Transaction {
             return Err(ErrorCode::ProducerFenced.into());
         }
         match (self.state, request.commit) {
-            (Ongoing, commit) => self.prepare(turn, id, commit, request.version, NO_ID),
+            (Ongoing, commit) => self.prepare(context, id, commit, request.version, NO_ID),
             (CompleteCommit, true) | (CompleteAbort, false) => {}
             (PrepareCommit, true) | (PrepareAbort, false) => {
                 return Err(ErrorCode::ConcurrentTransactions.into());
@@ -232,7 +236,7 @@ impl Transaction {
     /// accepted without an open transaction, because the producer may not know whether one has started.
     fn end_and_bump(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &str,
         request: &EndRequest,
     ) -> Result<Producer, Refusal> {
@@ -273,34 +277,34 @@ impl Transaction {
             _ => return Err(ErrorCode::InvalidTxnState.into()),
         }
         let next_id = match current.epoch >= LAST_EPOCH {
-            true => turn.take_producer_id()?,
+            true => context.take_producer_id()?,
             false => NO_ID,
         };
-        self.prepare(turn, id, request.commit, request.version, next_id);
+        self.prepare(context, id, request.commit, request.version, next_id);
         Ok(self.successor())
     }
 
     /// Aborts a transaction that timed out. In version 2 its producer can continue by aborting too, which counts as a
     /// retry (KAFKA-19367).
-    pub(super) fn time_out(&mut self, turn: &mut Turn<'_>, id: &str) {
-        let bumps = turn.version == TransactionVersion::EpochBump;
+    pub(super) fn time_out(&mut self, context: &mut DecisionContext<'_>, id: &str) {
+        let bumps = context.version == TransactionVersion::EpochBump;
         match bumps && self.producer.epoch < LAST_EPOCH {
-            true => self.prepare(turn, id, false, turn.version, NO_ID),
-            false => self.fence(turn, id),
+            true => self.prepare(context, id, false, context.version, NO_ID),
+            false => self.fence(context, id),
         }
     }
 
     /// Aborts the transaction and fences its producer.
-    pub(super) fn fence(&mut self, turn: &mut Turn<'_>, id: &str) {
+    pub(super) fn fence(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         self.producer.epoch = self.producer.epoch.saturating_add(1);
-        self.prepare(turn, id, false, turn.version, NO_ID);
+        self.prepare(context, id, false, context.version, NO_ID);
     }
 
     /// Records the decision to commit or abort, and requests the markers. `next_id` replaces a producer id whose epochs
     /// are exhausted.
     fn prepare(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut DecisionContext<'_>,
         id: &str,
         commit: bool,
         version: TransactionVersion,
@@ -318,12 +322,12 @@ impl Transaction {
             self.producer.epoch = self.producer.epoch.saturating_add(1);
         }
         self.version = version;
-        self.last_update_ms = turn.now.wall_ms;
+        self.last_update_ms = context.now.wall_ms;
         if !was_open {
-            self.start_ms = turn.now.wall_ms;
+            self.start_ms = context.now.wall_ms;
         }
-        self.save(turn, id);
-        turn.effects.endings.push(self.ending(id));
+        self.save(context, id);
+        context.effects.endings.push(self.ending(id));
     }
 
     /// Returns the markers to write for the prepared transaction.
@@ -338,7 +342,7 @@ impl Transaction {
     }
 
     /// Completes the transaction after all its markers have been written.
-    pub(super) fn complete(&mut self, turn: &mut Turn<'_>, id: &str) {
+    pub(super) fn complete(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         self.enter(match self.state {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,
             _ => TransactionState::CompleteAbort,
@@ -347,8 +351,8 @@ impl Transaction {
         self.producer = self.successor();
         self.next_id = NO_ID;
         self.partitions.clear();
-        self.last_update_ms = turn.now.wall_ms;
-        self.save(turn, id);
+        self.last_update_ms = context.now.wall_ms;
+        self.save(context, id);
     }
 
     /// The producer id and epoch after the transaction completes.

@@ -14,7 +14,7 @@ use crate::producer_ids::Producer;
 use crate::transaction::actor::Pending;
 use crate::transaction::message::*;
 use crate::transaction::{
-    Surroundings, TransactionArguments, TransactionConfig, TransactionHandle, child,
+    ClusterServices, TransactionArguments, TransactionConfig, TransactionHandle, child,
 };
 
 /// A mock cluster whose marker writes complete when the test allows it.
@@ -25,7 +25,7 @@ struct Cluster {
     may_write: Arc<Notify>,
 }
 
-impl Surroundings for Cluster {
+impl ClusterServices for Cluster {
     fn version(&self) -> TransactionVersion {
         TransactionVersion::EpochBump
     }
@@ -65,7 +65,7 @@ impl World {
             partition: 7,
             coordinator_epoch: 3,
             log: log.clone(),
-            surroundings: cluster.clone(),
+            cluster: cluster.clone(),
             clock: shared.clone(),
             config: TransactionConfig::default(),
         });

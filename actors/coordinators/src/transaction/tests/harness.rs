@@ -5,13 +5,13 @@ use odeon_model::{ErrorCode, TopicPartition};
 use crate::coordinators::{CoordinatorRecord, Now};
 use crate::producer_ids::Producer;
 use crate::transaction::message::*;
-use crate::transaction::state::{Effects, Refusal, Turn};
+use crate::transaction::state::{DecisionContext, Effects, Refusal};
 use crate::transaction::{TransactionConfig, Transactions};
 
 pub(super) const ID: &str = "id";
 pub(super) const TIMEOUT_MS: i32 = 60_000;
 
-pub(super) struct Bench {
+pub(super) struct Harness {
     pub(super) transactions: Transactions,
     pub(super) now: Now,
     /// The cluster's transaction version.
@@ -23,9 +23,9 @@ pub(super) struct Bench {
     next_producer_id: i64,
 }
 
-impl Bench {
+impl Harness {
     pub(super) fn new(version: TransactionVersion) -> Self {
-        let mut bench = Self {
+        let mut harness = Self {
             transactions: Transactions::new(TransactionConfig::default()),
             now: Now { wall_ms: 1_000_000, monotonic_ms: 50 },
             version,
@@ -34,14 +34,14 @@ impl Bench {
             min_producer_id: 0,
             next_producer_id: 1_000,
         };
-        bench.act(|transactions, turn| transactions.loaded(turn));
-        bench
+        harness.act(|transactions, context| transactions.loaded(context));
+        harness
     }
 
     /// Runs a decision and records its effects.
     pub(super) fn act<T>(
         &mut self,
-        decide: impl FnOnce(&mut Transactions, &mut Turn<'_>) -> T,
+        decide: impl FnOnce(&mut Transactions, &mut DecisionContext<'_>) -> T,
     ) -> T {
         self.act_with(None, decide)
     }
@@ -49,17 +49,17 @@ impl Bench {
     fn act_with<T>(
         &mut self,
         spare_id: Option<i64>,
-        decide: impl FnOnce(&mut Transactions, &mut Turn<'_>) -> T,
+        decide: impl FnOnce(&mut Transactions, &mut DecisionContext<'_>) -> T,
     ) -> T {
         let mut effects = Effects::default();
-        let mut turn = Turn {
+        let mut context = DecisionContext {
             now: self.now,
             version: self.version,
             spare_id,
             min_producer_id: self.min_producer_id,
             effects: &mut effects,
         };
-        let decided = decide(&mut self.transactions, &mut turn);
+        let decided = decide(&mut self.transactions, &mut context);
         self.log.extend(effects.records);
         self.endings.extend(effects.endings);
         decided
@@ -68,14 +68,14 @@ impl Bench {
     /// Runs a request as the actor does, repeating it with a new producer id if it needs one.
     fn ask<T>(
         &mut self,
-        mut decide: impl FnMut(&mut Transactions, &mut Turn<'_>) -> Result<T, Refusal>,
+        mut decide: impl FnMut(&mut Transactions, &mut DecisionContext<'_>) -> Result<T, Refusal>,
     ) -> Result<T, ErrorCode> {
         let code = |refusal| match refusal {
             Refusal::Code(code) => code,
-            Refusal::WantsProducerId => panic!("it has a spare id"),
+            Refusal::NeedsProducerId => panic!("it has a spare id"),
         };
         match self.act(&mut decide) {
-            Err(Refusal::WantsProducerId) => {
+            Err(Refusal::NeedsProducerId) => {
                 self.next_producer_id += 1;
                 let spare_id = Some(self.next_producer_id);
                 self.act_with(spare_id, decide).map_err(code)
@@ -87,7 +87,7 @@ impl Bench {
     pub(super) fn init(&mut self, producer: Option<Producer>) -> Result<Producer, ErrorCode> {
         let request =
             InitRequest { transactional_id: ID.to_owned(), timeout_ms: TIMEOUT_MS, producer };
-        self.ask(|transactions, turn| transactions.init(turn, &request))
+        self.ask(|transactions, context| transactions.init(context, &request))
     }
 
     /// Initializes a new producer, after completing any previous transaction.
@@ -113,7 +113,7 @@ impl Bench {
 
     pub(super) fn add(&mut self, producer: Producer, partitions: &[i32]) -> Result<(), ErrorCode> {
         let request = self.request(producer, partitions);
-        let missing = self.act(|transactions, turn| transactions.add(turn, &request))?;
+        let missing = self.act(|transactions, context| transactions.add(context, &request))?;
         assert_eq!(missing, []);
         Ok(())
     }
@@ -125,19 +125,21 @@ impl Bench {
         partitions: &[i32],
     ) -> Result<Vec<TopicPartition>, ErrorCode> {
         let request = AddRequest { verify_only: true, ..self.request(producer, partitions) };
-        self.act(|transactions, turn| transactions.add(turn, &request))
+        self.act(|transactions, context| transactions.add(context, &request))
     }
 
     pub(super) fn end(&mut self, producer: Producer, commit: bool) -> Result<Producer, ErrorCode> {
         let request =
             EndRequest { transactional_id: ID.to_owned(), producer, commit, version: self.version };
-        self.ask(|transactions, turn| transactions.end(turn, &request))
+        self.ask(|transactions, context| transactions.end(context, &request))
     }
 
     /// Writes all markers.
     pub(super) fn mark_all(&mut self) {
         for ending in std::mem::take(&mut self.endings) {
-            self.act(|transactions, turn| transactions.complete(turn, &ending.transactional_id));
+            self.act(|transactions, context| {
+                transactions.complete(context, &ending.transactional_id)
+            });
         }
     }
 
@@ -146,7 +148,7 @@ impl Bench {
         self.now.monotonic_ms += ms;
         let is_due = |next_ms: i64| next_ms <= self.now.monotonic_ms;
         if self.transactions.next_deadline_ms().is_some_and(is_due) {
-            self.act(|transactions, turn| transactions.tick(turn));
+            self.act(|transactions, context| transactions.tick(context));
         }
     }
 
@@ -167,6 +169,6 @@ impl Bench {
         }
         self.transactions = transactions;
         self.endings.clear();
-        self.act(|transactions, turn| transactions.loaded(turn));
+        self.act(|transactions, context| transactions.loaded(context));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::harness::{Bench, ID};
+use super::harness::{Harness, ID};
 use crate::producer_ids::Producer;
 use crate::transaction::message::TransactionState::*;
 use crate::transaction::message::TransactionVersion;
@@ -37,26 +37,26 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// Runs the steps and watches.
 fn run(version: TransactionVersion, steps: Vec<Step>) {
-    let mut bench = Bench::new(version);
+    let mut harness = Harness::new(version);
     // Everybody who was ever given the id, the last one last.
-    let mut given = vec![bench.take_over()];
+    let mut given = vec![harness.take_over()];
     // How each transaction was decided, by the producer of its markers.
     let mut decided: BTreeMap<Producer, bool> = BTreeMap::new();
     for step in steps {
         let who = |back: usize| given[given.len().saturating_sub(1 + back)];
         let newest = *given.last().unwrap();
         match step {
-            Step::TakeOver => given.extend(bench.init(None)),
-            Step::Renew(back) => given.extend(bench.init(Some(who(back)))),
+            Step::TakeOver => given.extend(harness.init(None)),
+            Step::Renew(back) => given.extend(harness.init(Some(who(back)))),
             Step::Add(back, partition) => {
-                if bench.add(who(back), &[partition]).is_ok() {
+                if harness.add(who(back), &[partition]).is_ok() {
                     assert_eq!(who(back), newest, "a producer that was shut out added a partition");
                 }
             }
             Step::End(back, commit) => {
-                let before = bench.endings.len();
-                let ended = bench.end(who(back), commit);
-                if bench.endings.len() > before {
+                let before = harness.endings.len();
+                let ended = harness.end(who(back), commit);
+                if harness.endings.len() > before {
                     assert_eq!(
                         who(back),
                         newest,
@@ -67,31 +67,31 @@ fn run(version: TransactionVersion, steps: Vec<Step>) {
                     given.push(next);
                 }
             }
-            Step::Markers => bench.mark_all(),
-            Step::Pass(ms) => bench.pass(ms),
+            Step::Markers => harness.mark_all(),
+            Step::Pass(ms) => harness.pass(ms),
             Step::FailOver => {
-                let before = bench.described();
-                bench.fail_over();
-                assert_eq!(bench.described(), before, "the log knows less than its coordinator");
+                let before = harness.described();
+                harness.fail_over();
+                assert_eq!(harness.described(), before, "the log knows less than its coordinator");
             }
         }
         // Without an epoch of its own, the next transaction has markers of the same name.
-        decided.retain(|producer, _| bench.endings.iter().any(|one| one.producer == *producer));
-        for ending in &bench.endings {
+        decided.retain(|producer, _| harness.endings.iter().any(|one| one.producer == *producer));
+        for ending in &harness.endings {
             let known = decided.entry(ending.producer).or_insert(ending.commit);
             assert_eq!(*known, ending.commit, "a transaction was decided twice");
         }
-        let described = bench.described();
+        let described = harness.described();
         let is_ending = matches!(described.state, PrepareCommit | PrepareAbort);
-        assert_eq!(is_ending, !bench.endings.is_empty(), "{described:?}");
+        assert_eq!(is_ending, !harness.endings.is_empty(), "{described:?}");
         assert!(described.producer.epoch >= 0);
         let open = matches!(described.state, Ongoing) || is_ending;
         assert!(open || described.partitions.is_empty(), "{described:?}");
     }
     // Nothing that came before keeps the next producer out for good.
-    let last = bench.take_over();
-    bench.add(last, &[0]).unwrap();
-    assert_eq!(bench.transactions.describe(ID).unwrap().state, Ongoing);
+    let last = harness.take_over();
+    harness.add(last, &[0]).unwrap();
+    assert_eq!(harness.transactions.describe(ID).unwrap().state, Ongoing);
 }
 
 proptest! {

@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 
-use super::harness::{Bench, ID};
+use super::harness::{Harness, ID};
 use crate::transaction::message::TransactionVersion;
 use crate::transaction::{Transactions, describe_record};
 
 #[test]
 fn what_is_written_is_laid_out_as_kafka_does_it() {
-    let mut bench = Bench::new(TransactionVersion::EpochBump);
-    let producer = bench.init(None).unwrap();
-    let first = bench.log[0].clone();
+    let mut harness = Harness::new(TransactionVersion::EpochBump);
+    let producer = harness.init(None).unwrap();
+    let first = harness.log[0].clone();
     assert_eq!(&first.key[..], b"\0\0\0\x02id");
     let value = first.value.unwrap();
     // Version 1; producer id and epoch, timeout, state Empty, no partitions.
@@ -27,10 +27,10 @@ fn what_is_written_is_laid_out_as_kafka_does_it() {
 
 #[test]
 fn records_are_told_in_words() {
-    let mut bench = Bench::new(TransactionVersion::EpochBump);
-    let producer = bench.init(None).unwrap();
-    bench.add(producer, &[2, 5]).unwrap();
-    let record = bench.log.last().unwrap();
+    let mut harness = Harness::new(TransactionVersion::EpochBump);
+    let producer = harness.init(None).unwrap();
+    harness.add(producer, &[2, 5]).unwrap();
+    let record = harness.log.last().unwrap();
     let words = describe_record(&record.key, record.value.as_ref()).unwrap().unwrap();
     assert!(words.contains("Ongoing") && words.contains("[t-2,t-5]"), "{words}");
     let words = describe_record(&record.key, None).unwrap().unwrap();

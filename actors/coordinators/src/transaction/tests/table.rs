@@ -5,7 +5,7 @@ use odeon_model::ErrorCode::{
     InvalidTransactionTimeout, InvalidTxnState, ProducerFenced,
 };
 
-use super::harness::Bench;
+use super::harness::Harness;
 use crate::producer_ids::Producer;
 use crate::transaction::message::TransactionState::{self, *};
 use crate::transaction::message::TransactionVersion;
@@ -13,11 +13,11 @@ use crate::transaction::message::TransactionVersion;
 const FINE: ErrorCode = ErrorCode::None;
 
 /// A bench whose id is in a state, and its producer as a client knows it.
-fn bench_in(state: TransactionState, version: TransactionVersion) -> (Bench, Producer) {
-    let mut bench = Bench::new(version);
-    let mut producer = bench.init(None).unwrap();
+fn harness_in(state: TransactionState, version: TransactionVersion) -> (Harness, Producer) {
+    let mut harness = Harness::new(version);
+    let mut producer = harness.init(None).unwrap();
     if state != Empty {
-        bench.add(producer, &[0]).unwrap();
+        harness.add(producer, &[0]).unwrap();
     }
     let ending = match state {
         Empty | Ongoing => None,
@@ -25,16 +25,16 @@ fn bench_in(state: TransactionState, version: TransactionVersion) -> (Bench, Pro
         _ => Some(false),
     };
     if let Some(commit) = ending {
-        let next = bench.end(producer, commit).unwrap();
+        let next = harness.end(producer, commit).unwrap();
         if version == TransactionVersion::EpochBump {
             producer = next;
         }
     }
     if matches!(state, CompleteCommit | CompleteAbort) {
-        bench.mark_all();
+        harness.mark_all();
     }
-    assert_eq!(bench.state(), state);
-    (bench, producer)
+    assert_eq!(harness.state(), state);
+    (harness, producer)
 }
 
 fn code<T>(result: Result<T, ErrorCode>) -> ErrorCode {
@@ -54,13 +54,13 @@ fn an_end_is_answered_by_the_table_of_version_1() {
     ];
     for (state, abort, commit) in table {
         for (is_commit, wanted) in [(false, abort), (true, commit)] {
-            let (mut bench, producer) = bench_in(state, TransactionVersion::Classic);
-            let ended = bench.end(producer, is_commit);
+            let (mut harness, producer) = harness_in(state, TransactionVersion::Classic);
+            let ended = harness.end(producer, is_commit);
             assert_eq!(code(ended), wanted, "{state:?} commit={is_commit}");
             let older = Producer::new(producer.id, producer.epoch - 1);
-            assert_eq!(bench.end(older, is_commit), Err(ProducerFenced));
+            assert_eq!(harness.end(older, is_commit), Err(ProducerFenced));
             let other = Producer::new(producer.id + 1, producer.epoch);
-            assert_eq!(bench.end(other, is_commit), Err(InvalidProducerIdMapping));
+            assert_eq!(harness.end(other, is_commit), Err(InvalidProducerIdMapping));
         }
     }
 }
@@ -97,9 +97,9 @@ fn an_end_is_answered_by_the_table_of_version_2() {
             (0, true, commit),
         ];
         for (behind, is_commit, wanted) in cases {
-            let (mut bench, current) = bench_in(state, TransactionVersion::EpochBump);
+            let (mut harness, current) = harness_in(state, TransactionVersion::EpochBump);
             let asked = Producer::new(current.id, current.epoch - behind);
-            let ended = bench.end(asked, is_commit);
+            let ended = harness.end(asked, is_commit);
             assert_eq!(code(ended), wanted, "{state:?} {behind} behind, commit={is_commit}");
             if let Ok(next) = ended {
                 // A repeated request gets the same answer, a new one the next epoch.
@@ -122,20 +122,20 @@ fn partitions_are_added_and_verified_by_the_table() {
             (CompleteAbort, FINE),
         ];
         for (state, wanted) in table {
-            let (mut bench, producer) = bench_in(state, version);
-            let missing = bench.verify(producer, &[0, 7]);
+            let (mut harness, producer) = harness_in(state, version);
+            let missing = harness.verify(producer, &[0, 7]);
             assert_eq!(code(missing.clone()), wanted, "{state:?}");
             if let Ok(missing) = missing {
                 let missing: Vec<i32> = missing.iter().map(|one| one.partition).collect();
                 let expected: &[i32] = if state == Ongoing { &[7] } else { &[0, 7] };
                 assert_eq!(missing, expected, "{state:?}");
             }
-            assert_eq!(code(bench.add(producer, &[7])), wanted, "{state:?}");
+            assert_eq!(code(harness.add(producer, &[7])), wanted, "{state:?}");
             let older = Producer::new(producer.id, producer.epoch - 1);
-            assert_eq!(bench.add(older, &[7]), Err(ProducerFenced));
-            assert_eq!(bench.verify(older, &[7]), Err(ProducerFenced));
+            assert_eq!(harness.add(older, &[7]), Err(ProducerFenced));
+            assert_eq!(harness.verify(older, &[7]), Err(ProducerFenced));
             let other = Producer::new(producer.id + 1, producer.epoch);
-            assert_eq!(bench.add(other, &[7]), Err(InvalidProducerIdMapping));
+            assert_eq!(harness.add(other, &[7]), Err(InvalidProducerIdMapping));
         }
     }
 }
@@ -152,8 +152,8 @@ fn an_id_is_taken_over_by_the_table() {
             (CompleteAbort, FINE),
         ];
         for (state, wanted) in table {
-            let (mut bench, producer) = bench_in(state, version);
-            let taken = bench.init(None);
+            let (mut harness, producer) = harness_in(state, version);
+            let taken = harness.init(None);
             assert_eq!(code(taken), wanted, "{state:?}");
             if let Ok(taken) = taken {
                 assert_eq!(taken, Producer::new(producer.id, producer.epoch + 1));
@@ -164,10 +164,10 @@ fn an_id_is_taken_over_by_the_table() {
 
 #[test]
 fn requests_that_make_no_sense_are_refused() {
-    let mut bench = Bench::new(TransactionVersion::EpochBump);
+    let mut harness = Harness::new(TransactionVersion::EpochBump);
     let nobody = Producer::new(1, 0);
-    assert_eq!(bench.add(nobody, &[0]), Err(InvalidProducerIdMapping));
-    assert_eq!(bench.end(nobody, true), Err(InvalidProducerIdMapping));
+    assert_eq!(harness.add(nobody, &[0]), Err(InvalidProducerIdMapping));
+    assert_eq!(harness.end(nobody, true), Err(InvalidProducerIdMapping));
     for (id, timeout_ms, wanted) in [
         ("", 1, InvalidRequest),
         (&*"i".repeat(40_000), 1, InvalidRequest),
@@ -180,8 +180,8 @@ fn requests_that_make_no_sense_are_refused() {
             timeout_ms,
             producer: None,
         };
-        let refused = bench.act(|transactions, turn| transactions.init(turn, &request));
+        let refused = harness.act(|transactions, context| transactions.init(context, &request));
         assert_eq!(refused, Err(wanted.into()));
     }
-    assert!(bench.log.is_empty() && bench.transactions.is_empty());
+    assert!(harness.log.is_empty() && harness.transactions.is_empty());
 }

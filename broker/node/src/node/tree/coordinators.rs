@@ -10,7 +10,7 @@ use odeon_actors::group::{Assignor, ConsumerGroupConfig, GroupConfig, MigrationP
 use odeon_actors::limits::Limits;
 use odeon_actors::producer_ids::ProducerIds;
 use odeon_actors::transaction::markers::MarkerWriter;
-use odeon_actors::transaction::{ClusterSurroundings, TransactionConfig};
+use odeon_actors::transaction::{ClusterHandles, TransactionConfig};
 use odeon_kernel::supervisor::SupervisorHandle;
 use odeon_model::config::BrokerConfig;
 
@@ -37,7 +37,7 @@ pub(super) fn coordinators(
         groups: groups.clone(),
     };
     share_state.serve();
-    let surroundings = ClusterSurroundings {
+    let handles = ClusterHandles {
         producer_ids: producer_ids.clone(),
         controller: controller.clone(),
         markers: MarkerWriter {
@@ -52,7 +52,7 @@ pub(super) fn coordinators(
     let transactions = Arc::new(TransactionRouter::new(
         supervisor.clone(),
         transaction_config(&parts.config, limits),
-        surroundings,
+        handles,
         parts.clock.clone(),
     ));
     transactions.serve();

@@ -2,13 +2,13 @@
 
 use odeon_model::{PartitionId, TopicId};
 
-use super::{Claimant, readers};
+use super::{Subscriber, readers};
 use crate::group::consumer::partitions::Partitions;
 
 /// Static members come first, by their instance id, so that they keep their ranges when others come
 /// and go.
 pub(super) fn assign(
-    members: &[Claimant],
+    members: &[Subscriber],
     partition_count: impl Fn(TopicId) -> PartitionId,
 ) -> Vec<Partitions> {
     let mut shares = vec![Partitions::new(); members.len()];
@@ -21,8 +21,8 @@ pub(super) fn assign(
         let among = PartitionId::try_from(readers.len()).unwrap_or(PartitionId::MAX);
         let (each, extra) = (count / among, count % among);
         let mut start = 0;
-        for (turn, place) in (0..).zip(readers) {
-            let end = start + each + PartitionId::from(turn < extra);
+        for (context, place) in (0..).zip(readers) {
+            let end = start + each + PartitionId::from(context < extra);
             if start < end {
                 shares[place].insert(topic, (start..end).collect());
             }

@@ -10,8 +10,8 @@ fn topic(number: u8) -> TopicId {
     Uuid([number; 16])
 }
 
-fn member(id: &str, topics: &[u8]) -> Claimant {
-    Claimant {
+fn member(id: &str, topics: &[u8]) -> Subscriber {
+    Subscriber {
         id: id.into(),
         instance_id: None,
         topics: Arc::new(topics.iter().copied().map(topic).collect()),
@@ -46,13 +46,13 @@ fn ranges_are_those_of_kafka() {
 
 #[test]
 fn static_members_keep_their_ranges_when_their_ids_change() {
-    let named = |id: &str, instance: &str| Claimant {
+    let named = |id: &str, instance: &str| Subscriber {
         instance_id: Some(instance.to_owned()),
         ..member(id, &[4])
     };
     let before = [named("x", "i1"), named("y", "i2"), member("a", &[4])];
     let after = [named("z", "i1"), named("b", "i2"), member("a", &[4])];
-    let assign = |members: &[Claimant]| Assignor::Range.assign(members, by_number);
+    let assign = |members: &[Subscriber]| Assignor::Range.assign(members, by_number);
     assert_eq!(assign(&before), assign(&after));
     assert_eq!(assign(&before)[0], share(&[(4, &[0, 1])]));
 }
@@ -69,7 +69,7 @@ fn an_assignor_is_known_by_its_name_and_by_that_of_its_class() {
 
 /// Each partition of a topic that somebody reads is with one of its readers.
 fn check_whole(
-    members: &[Claimant],
+    members: &[Subscriber],
     shares: &[Partitions],
     count: impl Fn(TopicId) -> PartitionId,
 ) {
@@ -98,7 +98,7 @@ proptest! {
         more in 0..9i32,
     ) {
         let all: Vec<Vec<u8>> = first.into_iter().chain(second).map(|set| set.into_iter().collect()).collect();
-        let mut members: Vec<Claimant> =
+        let mut members: Vec<Subscriber> =
             all.iter().enumerate().map(|(id, topics)| member(&id.to_string(), topics)).collect();
         for assignor in [Assignor::Range, Assignor::Uniform] {
             let shares = assignor.assign(&members, by_number);
@@ -107,7 +107,7 @@ proptest! {
                 member.had = share;
             }
         }
-        let had = |members: &[Claimant]| members.iter().map(|m| m.had.clone()).collect::<Vec<_>>();
+        let had = |members: &[Subscriber]| members.iter().map(|m| m.had.clone()).collect::<Vec<_>>();
         prop_assert_eq!(Assignor::Uniform.assign(&members, by_number), had(&members));
         let grown = |id| by_number(id) + more;
         let shares = Assignor::Uniform.assign(&members, grown);
@@ -128,7 +128,7 @@ proptest! {
         before in 0..40i32,
         more in 0..40i32,
     ) {
-        let mut members: Vec<Claimant> =
+        let mut members: Vec<Subscriber> =
             (0..count).map(|id| member(&id.to_string(), &[1, 2])).collect();
         for partitions in [before, before + more] {
             let shares = Assignor::Uniform.assign(&members, |_| partitions);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_model::{PartitionId, TopicId};
 
-use super::{Claimant, readers};
+use super::{Subscriber, readers};
 use crate::group::consumer::partitions::Partitions;
 
 /// After so many rounds over all topics it is good enough.
@@ -20,7 +20,7 @@ struct Topic {
 /// Members keep what they had. What nobody has goes to those with the least, and then those with
 /// the most give to those with the least, as long as that makes them more alike.
 pub(super) fn assign(
-    members: &[Claimant],
+    members: &[Subscriber],
     partition_count: impl Fn(TopicId) -> PartitionId,
 ) -> Vec<Partitions> {
     let mut loads = vec![0; members.len()];
@@ -31,7 +31,7 @@ pub(super) fn assign(
     // Where few may read, there is the least choice.
     topics.sort_by_key(|topic| (topic.readers.len(), topic.id));
     for topic in &mut topics {
-        topic.give_out(partition_count(topic.id), &mut loads);
+        topic.assign_unowned(partition_count(topic.id), &mut loads);
     }
     for _ in 0..ROUNDS_MAX {
         let moved = topics.iter_mut().map(|topic| topic.balance(&mut loads));
@@ -55,7 +55,7 @@ impl Topic {
     fn kept(
         id: TopicId,
         readers: &[usize],
-        members: &[Claimant],
+        members: &[Subscriber],
         count: PartitionId,
         loads: &mut [usize],
     ) -> Self {
@@ -71,7 +71,7 @@ impl Topic {
     }
 
     /// Gives what nobody has to the readers with the least.
-    fn give_out(&mut self, count: PartitionId, loads: &mut [usize]) {
+    fn assign_unowned(&mut self, count: PartitionId, loads: &mut [usize]) {
         let taken: BTreeSet<_> = self.readers.iter().flat_map(|(_, has)| has).copied().collect();
         // The readers by what they have in all: the first gets the next partition.
         let mut queue: BTreeSet<(usize, usize)> = (self.readers.iter().enumerate())

@@ -6,149 +6,152 @@ use crate::group::{Assignor, GroupConfig};
 
 #[test]
 fn a_consumer_alone_has_everything_with_its_first_heartbeat() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 3);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 3);
     let mut one = Consumer::new("a", &["t", "absent"]);
-    one.follow(&mut bench);
-    assert_eq!(one.works, of_t(0..3));
+    one.follow(&mut harness);
+    assert_eq!(one.running, of_t(0..3));
     assert_eq!(one.interval_ms, 1_000);
-    let group = bench.describe_consumers();
+    let group = harness.describe_consumers();
     assert_eq!((group.state, &*group.assignor), ("Stable", "uniform"));
     assert_eq!(group.members[0].member_epoch, group.group_epoch);
 }
 
 #[test]
 fn a_partition_changes_hands_when_its_holder_has_let_go_and_the_others_never_pause() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 4);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 4);
     let mut old = Consumer::new("a", &["t"]);
-    old.follow(&mut bench);
+    old.follow(&mut harness);
     let mut new = Consumer::new("b", &["t"]);
-    bench.pass_ms(2_000);
-    new.follow(&mut bench);
+    harness.pass_ms(2_000);
+    new.follow(&mut harness);
     assert_eq!(new.count(), 0);
     assert!(new.interval_ms < 1_000, "who waits is asked to come back soon");
-    assert_eq!(bench.describe_consumers().state, "Reconciling");
+    assert_eq!(harness.describe_consumers().state, "Reconciling");
     let before = old.clone();
-    old.beat(&mut bench).unwrap();
+    old.beat(&mut harness).unwrap();
     assert_eq!(old.epoch, before.epoch, "it stays in its epoch while it gives up");
-    new.follow(&mut bench);
+    new.follow(&mut harness);
     assert_eq!(new.count(), 0, "it was told to give up, and has not done so yet");
-    old.obey();
+    old.apply_assignment();
     assert_eq!(old.count(), 2);
-    old.follow(&mut bench);
+    old.follow(&mut harness);
     assert_eq!(old.count(), 2, "what stays is named in every answer");
-    new.follow(&mut bench);
+    new.follow(&mut harness);
     assert_eq!(new.count(), 2);
-    assert_eq!(bench.describe_consumers().state, "Stable");
+    assert_eq!(harness.describe_consumers().state, "Stable");
 }
 
 #[test]
 fn new_partitions_go_out_and_nobody_gives_anything_up() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 4);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 4);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
-    bench.settle(&mut all);
+    harness.settle(&mut all);
     let before = all.clone();
-    bench.grow_topic("t", 904);
-    bench.pass_ms(5_000);
+    harness.grow_topic("t", 904);
+    harness.pass_ms(5_000);
     for (consumer, before) in all.iter_mut().zip(before) {
-        consumer.follow(&mut bench);
+        consumer.follow(&mut harness);
         assert_eq!(consumer.count(), 452);
-        assert!(each(&before.works).all(|(id, index)| consumer.works[&id].contains(&index)));
+        assert!(each(&before.running).all(|(id, index)| consumer.running[&id].contains(&index)));
     }
-    assert_eq!(bench.describe_consumers().state, "Stable");
+    assert_eq!(harness.describe_consumers().state, "Stable");
 }
 
 #[test]
 fn who_is_silent_or_gives_nothing_up_is_out_and_its_share_goes_to_the_others() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 2);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 2);
     let mut one = Consumer::new("a", &["t"]);
-    one.follow(&mut bench);
+    one.follow(&mut harness);
     let mut other = Consumer::new("b", &["t"]);
-    bench.pass_ms(2_000);
-    other.follow(&mut bench);
+    harness.pass_ms(2_000);
+    other.follow(&mut harness);
     // It hears that it has to give something up, lives on, and keeps it.
-    one.beat(&mut bench).unwrap();
+    one.beat(&mut harness).unwrap();
     for _ in 0..12 {
-        bench.pass_ms(5_000);
-        let _ = one.beat(&mut bench);
-        other.follow(&mut bench);
+        harness.pass_ms(5_000);
+        let _ = one.beat(&mut harness);
+        other.follow(&mut harness);
     }
     assert_eq!(one.epoch, JOINING);
-    bench.pass_ms(1_000);
-    other.follow(&mut bench);
-    assert_eq!(other.works, of_t(0..2));
-    bench.pass_ms(45_000);
-    assert_eq!(bench.describe_consumers().state, "Empty");
-    assert_eq!(other.beat(&mut bench), Err(ErrorCode::UnknownMemberId));
+    harness.pass_ms(1_000);
+    other.follow(&mut harness);
+    assert_eq!(other.running, of_t(0..2));
+    harness.pass_ms(45_000);
+    assert_eq!(harness.describe_consumers().state, "Empty");
+    assert_eq!(other.beat(&mut harness), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
 fn who_leaves_is_out_at_once() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 2);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 2);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
-    bench.settle(&mut all);
+    harness.settle(&mut all);
     let [mut one, mut other] = all;
     one.epoch = LEAVING;
-    let reply = bench.consumer_heartbeat(one.request()).unwrap();
+    let reply = harness.consumer_heartbeat(one.request()).unwrap();
     assert_eq!((reply.member_epoch, reply.assignment), (LEAVING, None));
-    bench.pass_ms(1_000);
-    other.follow(&mut bench);
-    assert_eq!(other.works, of_t(0..2));
+    harness.pass_ms(1_000);
+    other.follow(&mut harness);
+    assert_eq!(other.running, of_t(0..2));
     one.epoch = 3;
-    assert_eq!(one.beat(&mut bench), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(one.beat(&mut harness), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
 fn a_lost_answer_is_given_again_and_any_other_old_epoch_is_fenced() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 2);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 2);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
-    bench.settle(&mut all);
-    bench.grow_topic("t", 4);
-    bench.pass_ms(5_000);
+    harness.settle(&mut all);
+    harness.grow_topic("t", 4);
+    harness.pass_ms(5_000);
     let [one, _] = &mut all;
     // The answer to this one is lost; the client says everything anew.
-    bench.consumer_heartbeat(one.request()).unwrap();
-    one.said = None;
-    one.follow(&mut bench);
+    harness.consumer_heartbeat(one.request()).unwrap();
+    one.reported = None;
+    one.follow(&mut harness);
     assert_eq!(one.count(), 2);
     one.epoch -= 2;
-    assert_eq!(one.beat(&mut bench), Err(ErrorCode::FencedMemberEpoch));
-    one.follow(&mut bench);
+    assert_eq!(one.beat(&mut harness), Err(ErrorCode::FencedMemberEpoch));
+    one.follow(&mut harness);
     assert_eq!(one.count(), 2);
 }
 
 #[test]
 fn members_that_share_nothing_are_given_what_they_read() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 3);
-    bench.grow_topic("u", 3);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 3);
+    harness.grow_topic("u", 3);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["u"])];
-    bench.settle(&mut all);
-    assert_eq!(all[0].works, of_t(0..3));
+    harness.settle(&mut all);
+    assert_eq!(all[0].running, of_t(0..3));
     // One changes its mind: it stops at once, and gets the rest when the other has let go.
     all[0].topics = Some(["u".to_owned()].into());
-    all[0].said = None;
-    bench.settle(&mut all);
+    all[0].reported = None;
+    harness.settle(&mut all);
     assert_eq!(all[0].count() + all[1].count(), 3);
-    assert!(all.iter().all(|one| !one.works.contains_key(&topic_id("t"))));
+    assert!(all.iter().all(|one| !one.running.contains_key(&topic_id("t"))));
 }
 
 #[test]
 fn the_assignor_that_most_want_is_taken() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 2);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 2);
     let asks = |id: &str, assignor: &str| ConsumerHeartbeatRequest {
         assignor: Some(assignor.to_owned()),
         ..Consumer::new(id, &["t"]).request()
     };
-    bench.consumer_heartbeat(asks("a", "range")).unwrap();
-    assert_eq!(bench.describe_consumers().assignor, "range");
-    assert_eq!(bench.consumer_heartbeat(asks("b", "sticky")), Err(ErrorCode::UnsupportedAssignor));
+    harness.consumer_heartbeat(asks("a", "range")).unwrap();
+    assert_eq!(harness.describe_consumers().assignor, "range");
+    assert_eq!(
+        harness.consumer_heartbeat(asks("b", "sticky")),
+        Err(ErrorCode::UnsupportedAssignor)
+    );
 }
 
 #[test]
@@ -164,15 +167,15 @@ fn a_request_that_means_nothing_is_refused() {
         ("an epoch that is none", ConsumerHeartbeatRequest { member_epoch: -3, ..join() }),
         ("nobody's absence", ConsumerHeartbeatRequest { member_epoch: LEAVING_FOR_NOW, ..join() }),
     ];
-    let mut bench = Bench::new();
+    let mut harness = Harness::new();
     for (what, request) in cases {
-        let refused = bench.consumer_heartbeat(request);
+        let refused = harness.consumer_heartbeat(request);
         assert_eq!(refused, Err(ErrorCode::InvalidRequest), "{what}");
     }
     let old = ConsumerHeartbeatRequest { member_id: String::new(), may_lack_id: true, ..join() };
-    assert!(!bench.consumer_heartbeat(old).unwrap().member_id.is_empty());
+    assert!(!harness.consumer_heartbeat(old).unwrap().member_id.is_empty());
     let stranger = ConsumerHeartbeatRequest { group_id: "other".into(), member_epoch: 3, ..join() };
-    assert_eq!(bench.consumer_heartbeat(stranger), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(harness.consumer_heartbeat(stranger), Err(ErrorCode::GroupIdNotFound));
 }
 
 #[test]
@@ -183,49 +186,50 @@ fn a_group_is_as_large_as_it_may_be_and_the_protocol_can_be_switched_off() {
         assignors: vec![Assignor::Range],
         ..ConsumerGroupConfig::default()
     };
-    let mut bench = Bench::with(with(small));
-    bench.grow_topic("t", 1);
-    Consumer::new("a", &["t"]).follow(&mut bench);
-    let refused = Consumer::new("b", &["t"]).beat(&mut bench);
+    let mut harness = Harness::with(with(small));
+    harness.grow_topic("t", 1);
+    Consumer::new("a", &["t"]).follow(&mut harness);
+    let refused = Consumer::new("b", &["t"]).beat(&mut harness);
     assert_eq!(refused, Err(ErrorCode::GroupMaxSizeReached));
-    assert_eq!(bench.describe_consumers().assignor, "range");
+    assert_eq!(harness.describe_consumers().assignor, "range");
     let off = ConsumerGroupConfig { is_offered: false, ..ConsumerGroupConfig::default() };
-    let refused = Consumer::new("a", &["t"]).beat(&mut Bench::with(with(off)));
+    let refused = Consumer::new("a", &["t"]).beat(&mut Harness::with(with(off)));
     assert_eq!(refused, Err(ErrorCode::UnsupportedVersion));
 }
 
 #[test]
 fn a_group_is_listed_with_its_type_and_deleted_when_nobody_is_in_it() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 1);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 1);
     let mut one = Consumer::new("a", &["t"]);
-    one.follow(&mut bench);
+    one.follow(&mut harness);
     let types = |name: &str| ListFilter { types: vec![name.to_owned()], ..ListFilter::default() };
-    assert_eq!(bench.groups.list(&types("classic")), []);
-    let listed = bench.groups.list(&types("Consumer"));
+    assert_eq!(harness.groups.list(&types("classic")), []);
+    let listed = harness.groups.list(&types("Consumer"));
     assert_eq!((listed[0].state, &*listed[0].protocol_type), ("Stable", "consumer"));
-    assert_eq!(bench.groups.describe(GROUP).error, ErrorCode::GroupIdNotFound);
+    assert_eq!(harness.groups.describe(GROUP).error, ErrorCode::GroupIdNotFound);
     let names = [GROUP.to_owned()];
-    let delete = |bench: &mut Bench| bench.act(|groups, now, fx| groups.delete(now, &names, fx));
-    assert_eq!(delete(&mut bench)[0].1, ErrorCode::NonEmptyGroup);
+    let delete =
+        |harness: &mut Harness| harness.act(|groups, now, fx| groups.delete(now, &names, fx));
+    assert_eq!(delete(&mut harness)[0].1, ErrorCode::NonEmptyGroup);
     one.epoch = LEAVING;
-    bench.consumer_heartbeat(one.request()).unwrap();
-    assert_eq!(delete(&mut bench)[0].1, ErrorCode::None);
-    assert!(bench.groups.is_empty() && bench.replayed().is_empty());
+    harness.consumer_heartbeat(one.request()).unwrap();
+    assert_eq!(delete(&mut harness)[0].1, ErrorCode::None);
+    assert!(harness.groups.is_empty() && harness.replayed().is_empty());
 }
 
 #[test]
 fn another_coordinator_goes_on_where_this_one_was() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 4);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 4);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
-    all[0].follow(&mut bench);
-    bench.pass_ms(2_000);
-    all[1].follow(&mut bench);
-    all[0].beat(&mut bench).unwrap();
-    let mut bench = bench.reloaded();
-    all[0].obey();
-    bench.settle(&mut all);
+    all[0].follow(&mut harness);
+    harness.pass_ms(2_000);
+    all[1].follow(&mut harness);
+    all[0].beat(&mut harness).unwrap();
+    let mut harness = harness.reloaded();
+    all[0].apply_assignment();
+    harness.settle(&mut all);
     assert_eq!([all[0].count(), all[1].count()], [2, 2]);
     assert!(all.iter().all(|one| one.epoch > JOINING));
 }
@@ -233,11 +237,11 @@ fn another_coordinator_goes_on_where_this_one_was() {
 #[test]
 fn heartbeats_are_wanted_less_often_where_many_send_them() {
     for (members, interval_ms) in [(1, 1_000), (40, 2_000), (120, 5_000)] {
-        let mut bench = Bench::new();
+        let mut harness = Harness::new();
         let members = (0..members).map(|id| Consumer::new(&format!("{id}"), &["t"]));
         let mut all: Vec<_> = members.collect();
-        bench.settle(&mut all);
-        all[0].follow(&mut bench);
+        harness.settle(&mut all);
+        all[0].follow(&mut harness);
         assert_eq!(all[0].interval_ms, interval_ms);
     }
 }

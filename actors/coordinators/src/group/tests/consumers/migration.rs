@@ -18,12 +18,12 @@ const VERSION: i16 = 3;
 struct Classic {
     id: String,
     generation: i32,
-    works: Partitions,
+    running: Partitions,
 }
 
 impl Classic {
-    fn request(id: &str, works: &Partitions) -> JoinRequest {
-        let topics = works.values().map(|indexes| Owned {
+    fn request(id: &str, running: &Partitions) -> JoinRequest {
+        let topics = running.values().map(|indexes| Owned {
             topic: "t".to_owned(),
             partitions: indexes.iter().copied().collect(),
         });
@@ -37,23 +37,23 @@ impl Classic {
     }
 
     /// Joins a group whose coordinator shares, as often as it is told to.
-    fn follow(&mut self, bench: &mut Bench) {
+    fn follow(&mut self, harness: &mut Harness) {
         for _ in 0..5 {
-            match bench.heartbeat(&self.id, self.generation) {
+            match harness.heartbeat(&self.id, self.generation) {
                 ErrorCode::None => return,
-                ErrorCode::RebalanceInProgress => self.rejoin(bench),
+                ErrorCode::RebalanceInProgress => self.rejoin(harness),
                 error => panic!("{error:?}"),
             }
         }
     }
 
-    fn rejoin(&mut self, bench: &mut Bench) {
-        let joined = bench.join_now(Self::request(&self.id, &self.works));
+    fn rejoin(&mut self, harness: &mut Harness) {
+        let joined = harness.join_now(Self::request(&self.id, &self.running));
         assert_eq!(joined.error, ErrorCode::None);
         self.generation = joined.generation;
-        let synced = bench.sync_now(sync(&self.id, self.generation));
+        let synced = harness.sync_now(sync(&self.id, self.generation));
         if synced.error == ErrorCode::None {
-            self.works = partitions_of(synced.assignment);
+            self.running = partitions_of(synced.assignment);
         }
     }
 }
@@ -75,38 +75,38 @@ fn partitions_of(mut assignment: Bytes) -> Partitions {
 }
 
 /// A stable classic group of two that have two partitions each.
-fn classic_pair(bench: &mut Bench) -> [Classic; 2] {
-    classic_pair_with(bench, vec![2, 3])
+fn classic_pair(harness: &mut Harness) -> [Classic; 2] {
+    classic_pair_with(harness, vec![2, 3])
 }
 
 /// A stable classic group whose first member has partitions 0 and 1.
-fn classic_pair_with(bench: &mut Bench, second: Vec<i32>) -> [Classic; 2] {
-    bench.grow_topic("t", 4);
+fn classic_pair_with(harness: &mut Harness, second: Vec<i32>) -> [Classic; 2] {
+    harness.grow_topic("t", 4);
     let none = Partitions::new();
-    let join = |bench: &mut Bench| {
+    let join = |harness: &mut Harness| {
         let request = JoinRequest { require_known_member_id: false, ..Classic::request("", &none) };
-        bench.join(request)
+        harness.join(request)
     };
-    let tokens = [join(bench), join(bench)];
-    bench.pass_ms(6_000);
-    let replies = tokens.map(|token| bench.joined(token));
+    let tokens = [join(harness), join(harness)];
+    harness.pass_ms(6_000);
+    let replies = tokens.map(|token| harness.joined(token));
     let [one, two] = &replies;
     let shares = [(one, vec![0, 1]), (two, second)];
     let leader = &one.leader;
     let assignments =
         shares.iter().map(|(reply, indexes)| (reply.member_id.clone(), share(indexes)));
     let request = SyncRequest { assignments: assignments.collect(), ..sync(leader, 1) };
-    assert_eq!(bench.sync_now(request).error, ErrorCode::None);
+    assert_eq!(harness.sync_now(request).error, ErrorCode::None);
     shares.map(|(reply, indexes)| Classic {
         id: reply.member_id.clone(),
         generation: 1,
-        works: of_t(indexes),
+        running: of_t(indexes),
     })
 }
 
 fn at_work(classic: &[Classic], consumers: &[Consumer]) -> usize {
-    let classic = classic.iter().map(|one| &one.works);
-    let all = classic.chain(consumers.iter().map(|one| &one.works));
+    let classic = classic.iter().map(|one| &one.running);
+    let all = classic.chain(consumers.iter().map(|one| &one.running));
     let all: Vec<_> = all.flat_map(each).collect();
     assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len(), "{all:?}");
     all.len()
@@ -114,85 +114,85 @@ fn at_work(classic: &[Classic], consumers: &[Consumer]) -> usize {
 
 #[test]
 fn a_partition_that_a_classic_leader_assigned_twice_gets_one_owner_after_the_upgrade() {
-    let mut bench = Bench::new();
-    let mut classic = classic_pair_with(&mut bench, vec![1, 2, 3]);
+    let mut harness = Harness::new();
+    let mut classic = classic_pair_with(&mut harness, vec![1, 2, 3]);
     let mut consumers = [Consumer::new("c", &["t"])];
     for _ in 0..8 {
-        consumers[0].follow(&mut bench);
-        classic.iter_mut().for_each(|one| one.follow(&mut bench));
-        bench.pass_ms(1_000);
+        consumers[0].follow(&mut harness);
+        classic.iter_mut().for_each(|one| one.follow(&mut harness));
+        harness.pass_ms(1_000);
     }
     assert_eq!(at_work(&classic, &consumers), 4);
 }
 
 #[test]
 fn a_live_classic_group_becomes_a_consumer_group_and_back() {
-    let mut bench = Bench::new();
-    let mut classic = classic_pair(&mut bench).to_vec();
-    assert_eq!(bench.commit(&classic[0].id, 1), ErrorCode::None);
+    let mut harness = Harness::new();
+    let mut classic = classic_pair(&mut harness).to_vec();
+    assert_eq!(harness.commit(&classic[0].id, 1), ErrorCode::None);
     let mut consumers = vec![Consumer::new("c", &["t"])];
     for _ in 0..8 {
-        consumers[0].follow(&mut bench);
-        classic.iter_mut().for_each(|one| one.follow(&mut bench));
+        consumers[0].follow(&mut harness);
+        classic.iter_mut().for_each(|one| one.follow(&mut harness));
         assert!(at_work(&classic, &consumers) >= 3);
-        bench.pass_ms(1_000);
+        harness.pass_ms(1_000);
     }
     assert_eq!(at_work(&classic, &consumers), 4);
-    let group = bench.describe_consumers();
+    let group = harness.describe_consumers();
     assert_eq!((group.state, group.members.len()), ("Stable", 3));
     assert_eq!(group.members.iter().filter(|member| member.is_classic).count(), 2);
-    let other = bench.reloaded();
+    let other = harness.reloaded();
     assert_eq!(other.describe_consumers(), group);
 
     consumers[0].epoch = LEAVING;
-    bench.consumer_heartbeat(consumers[0].request()).unwrap();
-    assert_eq!(bench.state(), GroupState::PreparingRebalance);
+    harness.consumer_heartbeat(consumers[0].request()).unwrap();
+    assert_eq!(harness.state(), GroupState::PreparingRebalance);
     for one in &classic {
-        let told = bench.heartbeat(&one.id, one.generation);
-        assert_eq!(told, ErrorCode::RebalanceInProgress, "and not that it is out");
+        let pending = harness.heartbeat(&one.id, one.generation);
+        assert_eq!(pending, ErrorCode::RebalanceInProgress, "and not that it is out");
     }
-    assert_eq!(bench.fetch("t"), 5);
+    assert_eq!(harness.fetch("t"), 5);
     let rejoined: Vec<_> =
-        (classic.iter()).map(|one| bench.join(Classic::request(&one.id, &one.works))).collect();
-    let generation = bench.joined(rejoined[0]).generation;
+        (classic.iter()).map(|one| harness.join(Classic::request(&one.id, &one.running))).collect();
+    let generation = harness.joined(rejoined[0]).generation;
     assert!(generation > classic[0].generation);
 }
 
 #[test]
 fn the_last_classic_member_that_leaves_makes_it_a_group_of_consumers_alone() {
-    let mut bench = Bench::new();
-    let [one, mut two] = classic_pair(&mut bench);
+    let mut harness = Harness::new();
+    let [one, mut two] = classic_pair(&mut harness);
     let mut all = vec![Consumer::new("c", &["t"])];
-    all[0].follow(&mut bench);
-    assert_eq!(bench.leave(&one.id, None), ErrorCode::None);
-    bench.pass_ms(2_000);
-    all[0].follow(&mut bench);
-    two.follow(&mut bench);
-    assert_eq!(bench.leave(&two.id, None), ErrorCode::None);
-    bench.settle(&mut all);
-    assert_eq!(all[0].works, of_t(0..4));
+    all[0].follow(&mut harness);
+    assert_eq!(harness.leave(&one.id, None), ErrorCode::None);
+    harness.pass_ms(2_000);
+    all[0].follow(&mut harness);
+    two.follow(&mut harness);
+    assert_eq!(harness.leave(&two.id, None), ErrorCode::None);
+    harness.settle(&mut all);
+    assert_eq!(all[0].running, of_t(0..4));
 }
 
 #[test]
 fn a_classic_consumer_joins_a_group_of_consumers() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 2);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 2);
     let mut consumers = [Consumer::new("c", &["t"])];
-    consumers[0].follow(&mut bench);
+    consumers[0].follow(&mut harness);
     let none = Partitions::new();
-    let first = bench.join_now(Classic::request("", &none));
+    let first = harness.join_now(Classic::request("", &none));
     assert_eq!(first.error, ErrorCode::MemberIdRequired);
-    let mut classic = [Classic { id: first.member_id, generation: 0, works: none }];
-    bench.pass_ms(2_000);
-    classic[0].rejoin(&mut bench);
+    let mut classic = [Classic { id: first.member_id, generation: 0, running: none }];
+    harness.pass_ms(2_000);
+    classic[0].rejoin(&mut harness);
     for _ in 0..4 {
-        consumers[0].follow(&mut bench);
-        classic[0].follow(&mut bench);
+        consumers[0].follow(&mut harness);
+        classic[0].follow(&mut harness);
         at_work(&classic, &consumers);
     }
-    assert_eq!([consumers[0].count(), each(&classic[0].works).count()], [1, 1]);
+    assert_eq!([consumers[0].count(), each(&classic[0].running).count()], [1, 1]);
     let stranger = JoinRequest { protocol_type: "connect".to_owned(), ..new_style() };
-    let refused = bench.join_now(stranger).error;
+    let refused = harness.join_now(stranger).error;
     assert_eq!(refused, ErrorCode::InconsistentGroupProtocol);
 }
 
@@ -202,27 +202,27 @@ fn a_group_stays_what_it_is_where_that_is_the_policy() {
         migration: MigrationPolicy::named("disabled"),
         ..ConsumerGroupConfig::default()
     };
-    let mut bench = Bench::with(GroupConfig { consumer, ..GroupConfig::default() });
-    let [one, _] = classic_pair(&mut bench);
-    let refused = Consumer::new("c", &["t"]).beat(&mut bench);
+    let mut harness = Harness::with(GroupConfig { consumer, ..GroupConfig::default() });
+    let [one, _] = classic_pair(&mut harness);
+    let refused = Consumer::new("c", &["t"]).beat(&mut harness);
     assert_eq!(refused, Err(ErrorCode::GroupIdNotFound));
-    assert_eq!(bench.heartbeat(&one.id, 1), ErrorCode::None);
+    assert_eq!(harness.heartbeat(&one.id, 1), ErrorCode::None);
 }
 
 #[test]
 fn an_empty_group_changes_its_protocol_and_keeps_its_offsets() {
-    let mut bench = Bench::new();
-    let [one, two] = classic_pair(&mut bench);
-    assert_eq!(bench.commit(&one.id, 1), ErrorCode::None);
-    bench.leave(&one.id, None);
-    bench.leave(&two.id, None);
+    let mut harness = Harness::new();
+    let [one, two] = classic_pair(&mut harness);
+    assert_eq!(harness.commit(&one.id, 1), ErrorCode::None);
+    harness.leave(&one.id, None);
+    harness.leave(&two.id, None);
     let mut consumer = Consumer::new("c", &["t"]);
-    consumer.follow(&mut bench);
-    assert_eq!(consumer.works, of_t(0..4));
+    consumer.follow(&mut harness);
+    assert_eq!(consumer.running, of_t(0..4));
     consumer.epoch = LEAVING;
-    bench.consumer_heartbeat(consumer.request()).unwrap();
-    let back = bench.join(old_style());
-    bench.pass_ms(6_000);
-    assert_eq!(bench.joined(back).error, ErrorCode::None);
-    assert_eq!(bench.fetch("t"), 5);
+    harness.consumer_heartbeat(consumer.request()).unwrap();
+    let back = harness.join(old_style());
+    harness.pass_ms(6_000);
+    assert_eq!(harness.joined(back).error, ErrorCode::None);
+    assert_eq!(harness.fetch("t"), 5);
 }

@@ -2,11 +2,11 @@
 
 use super::*;
 
-fn commit_as(bench: &mut Bench, member: &str, epoch: i32) -> ErrorCode {
+fn commit_as(harness: &mut Harness, member: &str, epoch: i32) -> ErrorCode {
     let mut request = commit("t", member, epoch, 5);
     request.topics[0].topic_id = topic_id("t");
     request.knows_member_epochs = true;
-    match bench.act(|groups, now, effects| groups.commit(now, request, effects)) {
+    match harness.act(|groups, now, effects| groups.commit(now, request, effects)) {
         Ok(topics) => topics[0].partitions[0].1,
         Err(error) => error,
     }
@@ -14,15 +14,15 @@ fn commit_as(bench: &mut Bench, member: &str, epoch: i32) -> ErrorCode {
 
 #[test]
 fn a_member_commits_in_its_epoch_or_in_one_in_which_it_had_the_partition() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 1);
-    assert_eq!(commit_as(&mut bench, "", -1), ErrorCode::None);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 1);
+    assert_eq!(commit_as(&mut harness, "", -1), ErrorCode::None);
     let mut one = Consumer::new("a", &["t"]);
-    one.follow(&mut bench);
+    one.follow(&mut harness);
     let first = one.epoch;
-    bench.grow_topic("t", 2);
-    bench.pass_ms(2_000);
-    one.follow(&mut bench);
+    harness.grow_topic("t", 2);
+    harness.pass_ms(2_000);
+    one.follow(&mut harness);
     assert!(one.epoch > first);
     let cases = [
         ("a", one.epoch, ErrorCode::None),
@@ -33,40 +33,40 @@ fn a_member_commits_in_its_epoch_or_in_one_in_which_it_had_the_partition() {
         ("", -1, ErrorCode::UnknownMemberId),
     ];
     for (member, epoch, expected) in cases {
-        let answer = commit_as(&mut bench, member, epoch);
+        let answer = commit_as(&mut harness, member, epoch);
         assert_eq!(answer, expected, "{member} {epoch}");
     }
 }
 
 #[test]
 fn who_lost_a_partition_cannot_commit_for_it_in_its_old_epoch() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 2);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 2);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
-    all[0].follow(&mut bench);
+    all[0].follow(&mut harness);
     let first = all[0].epoch;
-    bench.settle(&mut all);
-    let holder = all.iter().position(|one| one.works[&topic_id("t")].contains(&0));
+    harness.settle(&mut all);
+    let holder = all.iter().position(|one| one.running[&topic_id("t")].contains(&0));
     let lost = if holder == Some(0) { "b" } else { "a" };
-    assert_eq!(commit_as(&mut bench, lost, first), ErrorCode::StaleMemberEpoch);
+    assert_eq!(commit_as(&mut harness, lost, first), ErrorCode::StaleMemberEpoch);
 }
 
 #[test]
 fn a_client_that_cannot_hear_of_epochs_does_not_commit_for_a_member() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 1);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 1);
     let mut one = Consumer::new("a", &["t"]);
-    one.follow(&mut bench);
-    assert_eq!(bench.commit("a", one.epoch), ErrorCode::UnsupportedVersion);
+    one.follow(&mut harness);
+    assert_eq!(harness.commit("a", one.epoch), ErrorCode::UnsupportedVersion);
 }
 
 #[test]
 fn a_member_fetches_offsets_in_its_epoch_and_administrators_do_so_always() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 1);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 1);
     let mut one = Consumer::new("a", &["t"]);
-    one.follow(&mut bench);
-    assert_eq!(commit_as(&mut bench, "a", one.epoch), ErrorCode::None);
+    one.follow(&mut harness);
+    assert_eq!(commit_as(&mut harness, "a", one.epoch), ErrorCode::None);
     let fetch = |member: Option<(&str, i32)>| {
         let request = FetchRequest {
             group_id: GROUP.to_owned(),
@@ -74,7 +74,7 @@ fn a_member_fetches_offsets_in_its_epoch_and_administrators_do_so_always() {
             member: member.map(|(id, epoch)| (id.to_owned(), epoch)),
             ..FetchRequest::default()
         };
-        let found = bench.groups.fetch(&request);
+        let found = harness.groups.fetch(&request);
         found.map(|topics| topics[0].partitions[0].offset)
     };
     assert_eq!(fetch(None), Ok(5));
@@ -86,18 +86,18 @@ fn a_member_fetches_offsets_in_its_epoch_and_administrators_do_so_always() {
 #[test]
 fn offsets_of_a_quiet_partition_age_from_when_the_last_member_went() {
     const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 1);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 1);
     let mut one = Consumer::new("a", &["t"]);
-    one.follow(&mut bench);
-    assert_eq!(commit_as(&mut bench, "a", one.epoch), ErrorCode::None);
+    one.follow(&mut harness);
+    assert_eq!(commit_as(&mut harness, "a", one.epoch), ErrorCode::None);
     for _ in 0..(10 * DAY_MS / 30_000) {
-        bench.pass_ms(30_000);
-        one.follow(&mut bench);
+        harness.pass_ms(30_000);
+        one.follow(&mut harness);
     }
-    bench.pass_ms(6 * DAY_MS);
-    assert_eq!(bench.describe_consumers().members.len(), 0);
-    assert_eq!(bench.fetch("t"), 5);
-    bench.pass_ms(2 * DAY_MS);
-    assert_eq!(bench.fetch("t"), -1);
+    harness.pass_ms(6 * DAY_MS);
+    assert_eq!(harness.describe_consumers().members.len(), 0);
+    assert_eq!(harness.fetch("t"), 5);
+    harness.pass_ms(2 * DAY_MS);
+    assert_eq!(harness.fetch("t"), -1);
 }

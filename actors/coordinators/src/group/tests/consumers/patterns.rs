@@ -8,53 +8,53 @@ fn matching(pattern: &str) -> Consumer {
 
 #[test]
 fn a_pattern_stands_for_the_topics_there_are_and_those_to_come() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t-1", 1);
-    bench.grow_topic("u", 1);
+    let mut harness = Harness::new();
+    harness.grow_topic("t-1", 1);
+    harness.grow_topic("u", 1);
     let mut one = matching("t-.*");
-    one.follow(&mut bench);
-    assert_eq!(one.works.keys().collect::<Vec<_>>(), [&topic_id("t-1")]);
-    bench.grow_topic("t-2", 1);
-    bench.pass_ms(11_000);
-    one.follow(&mut bench);
+    one.follow(&mut harness);
+    assert_eq!(one.running.keys().collect::<Vec<_>>(), [&topic_id("t-1")]);
+    harness.grow_topic("t-2", 1);
+    harness.pass_ms(11_000);
+    one.follow(&mut harness);
     assert_eq!(one.count(), 2);
-    let reloaded = bench.reloaded();
-    assert_eq!(reloaded.describe_consumers(), bench.describe_consumers());
+    let reloaded = harness.reloaded();
+    assert_eq!(reloaded.describe_consumers(), harness.describe_consumers());
 }
 
 #[test]
 fn a_pattern_and_names_add_up_and_an_empty_pattern_ends_it() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 1);
-    bench.grow_topic("u", 1);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 1);
+    harness.grow_topic("u", 1);
     let mut one = matching("u.*");
     one.topics = Some(["t".to_owned()].into());
-    one.follow(&mut bench);
+    one.follow(&mut harness);
     assert_eq!(one.count(), 2);
     one.pattern = Some(String::new());
-    one.said = None;
-    bench.pass_ms(2_000);
-    one.follow(&mut bench);
-    one.follow(&mut bench);
-    assert_eq!(one.works, of_t([0]));
-    assert_eq!(bench.describe_consumers().state, "Stable");
+    one.reported = None;
+    harness.pass_ms(2_000);
+    one.follow(&mut harness);
+    one.follow(&mut harness);
+    assert_eq!(one.running, of_t([0]));
+    assert_eq!(harness.describe_consumers().state, "Stable");
 }
 
 #[test]
 fn a_pattern_finds_nothing_that_its_consumer_may_not_see() {
-    let mut bench = Bench::new();
-    bench.grow_topic("t", 1);
-    bench.grow_topic("secret", 1);
+    let mut harness = Harness::new();
+    harness.grow_topic("t", 1);
+    harness.grow_topic("secret", 1);
     let request = ConsumerHeartbeatRequest {
         may_describe: TopicFilter::new(|topic| topic != "secret"),
         ..matching(".*").request()
     };
-    let reply = bench.consumer_heartbeat(request).unwrap();
+    let reply = harness.consumer_heartbeat(request).unwrap();
     assert_eq!(reply.assignment, Some(vec![(topic_id("t"), vec![0])]));
 }
 
 #[test]
 fn what_is_no_pattern_is_refused() {
-    let refused = matching("(").beat(&mut Bench::new());
+    let refused = matching("(").beat(&mut Harness::new());
     assert_eq!(refused, Err(ErrorCode::InvalidRegularExpression));
 }

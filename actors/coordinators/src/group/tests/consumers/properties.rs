@@ -7,9 +7,9 @@ use super::*;
 #[derive(Debug, Clone)]
 enum Event {
     Beat,
-    Obey,
+    ApplyAssignment,
     /// The coordinator hears it, and the answer is lost.
-    BeatInVain,
+    LoseResponse,
     Leave,
     /// It ends without a word, and begins under another id.
     Crash,
@@ -27,8 +27,8 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let event = prop_oneof![
         10 => Just(Event::Beat),
-        8 => Just(Event::Obey),
-        2 => Just(Event::BeatInVain),
+        8 => Just(Event::ApplyAssignment),
+        2 => Just(Event::LoseResponse),
         1 => Just(Event::Leave),
         1 => Just(Event::Crash),
         1 => prop::sample::select(vec![&["t"][..], &["u"][..], &["t", "u"][..]]).prop_map(Event::Read),
@@ -43,93 +43,93 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 struct World {
-    bench: Bench,
+    harness: Harness,
     consumers: Vec<Consumer>,
     crashes: usize,
 }
 
 impl World {
     fn new() -> Self {
-        let mut bench = Bench::new();
-        bench.grow_topic("t", 3);
-        bench.grow_topic("u", 2);
+        let mut harness = Harness::new();
+        harness.grow_topic("t", 3);
+        harness.grow_topic("u", 2);
         let static_one = Consumer::static_one("d", "i");
         let others = ["a", "b", "c"].map(|id| Consumer::new(id, &["t", "u"]));
         let consumers = others.into_iter().chain([static_one]).collect();
-        Self { bench, consumers, crashes: 0 }
+        Self { harness, consumers, crashes: 0 }
     }
 
     fn happen(&mut self, step: Step) {
         match step {
             Step::Of(who, event) => self.act(who, event),
             Step::Grow(topic) => {
-                let count = self.bench.image.topic(topic).unwrap().partition_count();
-                self.bench.grow_topic(topic, count + 1);
+                let count = self.harness.image.topic(topic).unwrap().partition_count();
+                self.harness.grow_topic(topic, count + 1);
             }
-            Step::Pass(ms) => self.bench.pass_ms(ms),
-            Step::Reload => self.bench = self.bench.reloaded_with_tokens(),
+            Step::Pass(ms) => self.harness.pass_ms(ms),
+            Step::Reload => self.harness = self.harness.reloaded_with_tokens(),
         }
         self.check();
-        let (live, replayed) = (&self.bench.groups, self.bench.replayed());
+        let (live, replayed) = (&self.harness.groups, self.harness.replayed());
         assert_eq!(live.kept_consumers(), replayed.kept_consumers());
     }
 
     fn act(&mut self, who: usize, event: Event) {
-        let (bench, one) = (&mut self.bench, &mut self.consumers[who]);
+        let (harness, one) = (&mut self.harness, &mut self.consumers[who]);
         match event {
-            Event::Beat => drop(one.beat(bench)),
-            Event::Obey => one.obey(),
-            Event::BeatInVain => {
-                let _ = bench.consumer_heartbeat(one.request());
-                one.said = None;
+            Event::Beat => drop(one.beat(harness)),
+            Event::ApplyAssignment => one.apply_assignment(),
+            Event::LoseResponse => {
+                let _ = harness.consumer_heartbeat(one.request());
+                one.reported = None;
             }
             Event::Leave => {
                 let for_good = one.instance_id.is_none();
                 one.epoch = if for_good { LEAVING } else { LEAVING_FOR_NOW };
-                let _ = bench.consumer_heartbeat(one.request());
-                one.begin_anew();
+                let _ = harness.consumer_heartbeat(one.request());
+                one.reset();
             }
             Event::Crash => {
                 self.crashes += 1;
-                one.begin_anew();
+                one.reset();
                 one.id = format!("{}-{}", one.id, self.crashes);
             }
             Event::Read(topics) => {
                 one.topics = Some(topics.iter().map(|topic| (*topic).to_owned()).collect());
-                one.said = None;
+                one.reported = None;
             }
         }
     }
 
     /// No partition is worked on by two that are both in the group, whatever they have heard.
     fn check(&self) {
-        self.bench.groups.check();
-        let group = self.bench.describe_consumers();
+        self.harness.groups.check();
+        let group = self.harness.describe_consumers();
         let is_member = |one: &&Consumer| group.members.iter().any(|m| m.member_id == one.id);
-        let at_work = self.consumers.iter().filter(is_member).flat_map(|one| each(&one.works));
+        let at_work = self.consumers.iter().filter(is_member).flat_map(|one| each(&one.running));
         let at_work: Vec<_> = at_work.collect();
         let distinct: BTreeSet<_> = at_work.iter().collect();
         assert_eq!(distinct.len(), at_work.len(), "{:?}", self.consumers);
     }
 
     /// Everybody follows from now on.
-    fn calm_down(&mut self) {
+    fn converge(&mut self) {
         for _ in 0..60 {
-            self.bench.pass_ms(1_500);
+            self.harness.pass_ms(1_500);
             for who in 0..self.consumers.len() {
                 self.act(who, Event::Beat);
-                self.act(who, Event::Obey);
+                self.act(who, Event::ApplyAssignment);
             }
             self.check();
         }
-        assert_eq!(self.bench.describe_consumers().state, "Stable");
+        assert_eq!(self.harness.describe_consumers().state, "Stable");
         for topic in ["t", "u"] {
             let reads = |one: &&Consumer| one.topics.as_ref().unwrap().contains(topic);
             let id = topic_id(topic);
             let shares =
-                self.consumers.iter().map(|one| one.works.get(&id).map_or(0, BTreeSet::len));
+                self.consumers.iter().map(|one| one.running.get(&id).map_or(0, BTreeSet::len));
             let wanted = match self.consumers.iter().any(|one| reads(&one)) {
-                true => self.bench.image.topic(topic).unwrap().partition_count(),
+                true => self.harness.image.topic(topic).unwrap().partition_count(),
                 false => 0,
             };
             assert_eq!(shares.sum::<usize>(), wanted as usize, "{topic}");
@@ -148,11 +148,11 @@ proptest! {
         for step in steps {
             world.happen(step);
         }
-        world.calm_down();
-        world.bench.pass_ms(100_000);
+        world.converge();
+        world.harness.pass_ms(100_000);
         // Without offsets it is forgotten when those are next looked through, every ten minutes.
-        let state = world.bench.describe_consumers().state;
+        let state = world.harness.describe_consumers().state;
         prop_assert!(["Empty", ""].contains(&state), "{state}");
-        prop_assert_eq!(world.bench.groups.timers(), 0);
+        prop_assert_eq!(world.harness.groups.timers(), 0);
     }
 }

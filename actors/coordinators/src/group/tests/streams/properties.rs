@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use super::*;
 
 /// Among the members, no task is active twice, or twice in one process.
-fn check(bench: &Bench, threads: &[Thread]) {
-    bench.groups.check();
-    let members = bench.groups.describe_streams(GROUP).map_or(Vec::new(), |group| group.members);
+fn check(harness: &Harness, threads: &[Thread]) {
+    harness.groups.check();
+    let members = harness.groups.describe_streams(GROUP).map_or(Vec::new(), |group| group.members);
     let (mut active, mut copies) = (BTreeSet::new(), BTreeSet::new());
     for thread in threads
         .iter()
@@ -26,9 +26,9 @@ fn check(bench: &Bench, threads: &[Thread]) {
 }
 
 fn run(processes: &[u8], partitions: i32, standbys: usize, steps: &[(usize, u8)]) {
-    let (mut bench, mut stateless) = (bench(partitions), 1);
-    bench.grow_topic("u", stateless);
-    configure(&mut bench, "streams.num.standby.replicas", &standbys.to_string());
+    let (mut harness, mut stateless) = (harness(partitions), 1);
+    harness.grow_topic("u", stateless);
+    configure(&mut harness, "streams.num.standby.replicas", &standbys.to_string());
     let threads = processes.iter().enumerate().map(|(number, process)| {
         Thread::with(
             &number.to_string(),
@@ -40,30 +40,30 @@ fn run(processes: &[u8], partitions: i32, standbys: usize, steps: &[(usize, u8)]
     for &(number, event) in steps {
         let thread = &mut threads[number % processes.len()];
         match event {
-            0 => thread.leave(&mut bench),
+            0 => thread.leave(&mut harness),
             1 => {
                 thread.reset();
                 thread.join.member_id.push('+');
             }
             2 | 3 => {
                 // The response is lost.
-                let _ = send(&mut bench, &thread.request());
+                let _ = send(&mut harness, &thread.request());
                 thread.reported = None;
             }
             4 => {
                 stateless += 1;
-                bench.grow_topic("u", stateless);
+                harness.grow_topic("u", stateless);
             }
-            5 => compact_and_reload(&mut bench),
-            6 => bench.pass_ms(40_000),
-            7..=11 => bench.pass_ms(1_000),
+            5 => compact_and_reload(&mut harness),
+            6 => harness.pass_ms(40_000),
+            7..=11 => harness.pass_ms(1_000),
             12..=19 => thread.apply(),
-            _ => drop(thread.beat(&mut bench)),
+            _ => drop(thread.beat(&mut harness)),
         }
-        check(&bench, &threads);
+        check(&harness, &threads);
     }
-    settle(&mut bench, &mut threads);
-    check(&bench, &threads);
+    settle(&mut harness, &mut threads);
+    check(&harness, &threads);
     let counts = |role: Role| threads.iter().map(move |thread| thread.partitions(role).len());
     assert_eq!(counts(Role::Active).sum::<usize>(), (partitions + stateless) as usize);
     assert!(counts(Role::Active).max().unwrap() - counts(Role::Active).min().unwrap() <= 1);
@@ -72,14 +72,14 @@ fn run(processes: &[u8], partitions: i32, standbys: usize, steps: &[(usize, u8)]
 
     // A new epoch with the same members moves no active task.
     let before = threads.clone();
-    configure(&mut bench, "streams.rack.aware.assignment.tags", "unused");
-    settle(&mut bench, &mut threads);
+    configure(&mut harness, "streams.rack.aware.assignment.tags", "unused");
+    settle(&mut harness, &mut threads);
     for (old, new) in before.iter().zip(&threads) {
         assert!(old.epoch < new.epoch);
         assert_eq!(old.partitions(Role::Active), new.partitions(Role::Active));
     }
-    bench.pass_ms(100_000);
-    assert_eq!(bench.groups.timers(), 0);
+    harness.pass_ms(100_000);
+    assert_eq!(harness.groups.timers(), 0);
 }
 
 proptest! {

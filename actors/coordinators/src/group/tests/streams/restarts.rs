@@ -27,22 +27,22 @@ fn report(thread: &mut Thread, tasks: &[i32], offset: i64) {
 }
 
 /// Starts the threads, each after the group has become stable with the earlier ones.
-fn start_one_by_one(bench: &mut Bench, threads: &mut [Thread]) {
-    (1..=threads.len()).for_each(|count| settle(bench, &mut threads[..count]));
+fn start_one_by_one(harness: &mut Harness, threads: &mut [Thread]) {
+    (1..=threads.len()).for_each(|count| settle(harness, &mut threads[..count]));
 }
 
 #[test]
 fn tasks_return_to_their_processes_after_all_have_stopped_although_none_reports_its_state() {
     for (first, later) in [("ABCD", ["CADB", "DCBA"]), ("AABBCC", ["CBACBA", "BBCCAA"])] {
-        let mut bench = bench(12);
-        configure(&mut bench, "streams.initial.rebalance.delay.ms", "3000");
+        let mut harness = harness(12);
+        configure(&mut harness, "streams.initial.rebalance.delay.ms", "3000");
         let mut running = threads(0, first);
-        settle(&mut bench, &mut running);
+        settle(&mut harness, &mut running);
         let before = placement(&running);
         for (run, order) in (1..).zip(later) {
-            running.iter_mut().for_each(|thread| thread.leave(&mut bench));
+            running.iter_mut().for_each(|thread| thread.leave(&mut harness));
             running = threads(run, order);
-            settle(&mut bench, &mut running);
+            settle(&mut harness, &mut running);
             assert_eq!(placement(&running), before, "{order}");
         }
     }
@@ -50,33 +50,33 @@ fn tasks_return_to_their_processes_after_all_have_stopped_although_none_reports_
 
 #[test]
 fn tasks_return_although_the_processes_stop_and_start_one_by_one() {
-    let mut bench = bench(12);
+    let mut harness = harness(12);
     let mut running = threads(0, "ABCD");
-    settle(&mut bench, &mut running);
+    settle(&mut harness, &mut running);
     let before = placement(&running);
     let mut restarted = running.remove(1);
-    restarted.leave(&mut bench);
-    settle(&mut bench, &mut running);
+    restarted.leave(&mut harness);
+    settle(&mut harness, &mut running);
     running.extend(threads(1, "B"));
-    settle(&mut bench, &mut running);
+    settle(&mut harness, &mut running);
     assert_eq!(placement(&running), before);
 
-    running.iter_mut().for_each(|thread| thread.leave(&mut bench));
+    running.iter_mut().for_each(|thread| thread.leave(&mut harness));
     running = threads(2, "DBAC");
-    start_one_by_one(&mut bench, &mut running);
+    start_one_by_one(&mut harness, &mut running);
     assert_eq!(placement(&running), before);
 }
 
 #[test]
 fn a_coordinator_that_never_saw_the_processes_follows_the_newest_reported_state() {
-    let mut bench = bench(6);
-    configure(&mut bench, "streams.initial.rebalance.delay.ms", "3000");
+    let mut harness = harness(6);
+    configure(&mut harness, "streams.initial.rebalance.delay.ms", "3000");
     let mut running = threads(0, "ABC");
     let newest = [vec![4, 5], vec![0, 3], vec![1, 2]];
     for (thread, tasks) in running.iter_mut().zip(&newest) {
         report(thread, &[-1, 0, 1, 2, 3, 4, 5, 6], 10);
         report(thread, tasks, 1_000);
     }
-    settle(&mut bench, &mut running);
+    settle(&mut harness, &mut running);
     assert_eq!(Vec::from_iter(placement(&running).into_values()), newest);
 }

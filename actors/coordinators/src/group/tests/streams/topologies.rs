@@ -23,41 +23,41 @@ fn joining(repartition_count: i32) -> Vec<Subtopology> {
 
 #[test]
 fn tasks_are_assigned_only_while_all_topics_have_the_right_partition_counts() {
-    let mut bench = bench(4);
+    let mut harness = harness(4);
     let mut threads = [Thread::with("a", "p", joining(0))];
-    let reply = threads[0].beat(&mut bench).unwrap();
+    let reply = threads[0].beat(&mut harness).unwrap();
     assert_eq!(
         reply.statuses,
         [(Status::MissingSourceTopics, "Source topics u are missing.".to_owned())]
     );
     assert_eq!(reply.heartbeat_interval_ms, 5_000);
-    let group = describe(&bench);
+    let group = describe(&harness);
     assert_eq!((group.state, group.topology.subtopologies().len()), ("NotReady", 2));
 
-    bench.grow_topic("u", 3);
-    let missing = threads[0].beat(&mut bench).unwrap().missing_topics;
+    harness.grow_topic("u", 3);
+    let missing = threads[0].beat(&mut harness).unwrap().missing_topics;
     let missing: Vec<_> = missing
         .iter()
         .map(|one| (&*one.name, one.num_partitions, one.replication_factor))
         .collect();
     assert_eq!(missing, [("keyed", 3, -1), ("store", 3, -1)]);
-    bench.grow_topic("keyed", 3);
-    bench.grow_topic("store", 3);
-    settle(&mut bench, &mut threads);
+    harness.grow_topic("keyed", 3);
+    harness.grow_topic("store", 3);
+    settle(&mut harness, &mut threads);
     assert_eq!(threads[0].partitions(Role::Active), [0, 1, 2, 3, 0, 1, 2]);
 
-    bench.grow_topic("u", 5);
-    bench.pass_ms(1_000);
-    let reply = threads[0].beat(&mut bench).unwrap();
+    harness.grow_topic("u", 5);
+    harness.pass_ms(1_000);
+    let reply = threads[0].beat(&mut harness).unwrap();
     assert_eq!(statuses(&reply), [Status::IncorrectlyPartitionedTopics]);
     assert_eq!(reply.assignment, Some(Tasks::new()));
 }
 
 #[test]
 fn a_fixed_repartition_count_must_match_the_joined_topic() {
-    let mut bench = bench(4);
-    bench.grow_topic("u", 3);
-    let reply = Thread::with("a", "p", joining(2)).beat(&mut bench).unwrap();
+    let mut harness = harness(4);
+    harness.grow_topic("u", 3);
+    let reply = Thread::with("a", "p", joining(2)).beat(&mut harness).unwrap();
     assert!(
         reply.statuses[0].1.contains("keyed=2, u=3") && reply.missing_topics.is_empty(),
         "{reply:?}"
@@ -90,14 +90,14 @@ fn an_invalid_topology_is_rejected_with_its_reason() {
 
 #[test]
 fn the_topology_changes_only_while_the_application_is_stopped() {
-    let mut bench = bench(2);
-    bench.grow_topic("u", 1);
+    let mut harness = harness(2);
+    harness.grow_topic("u", 1);
     let mut old = Thread::new("a", "p");
     old.join.instance_id = Some("i".to_owned());
-    old.beat(&mut bench).unwrap();
+    old.beat(&mut harness).unwrap();
     let mut new = [Thread::with("b", "p", vec![reading("0", &["u"])])];
-    assert_eq!(new[0].beat(&mut bench), Err(ErrorCode::InvalidRequest));
-    old.leave(&mut bench);
-    settle(&mut bench, &mut new);
+    assert_eq!(new[0].beat(&mut harness), Err(ErrorCode::InvalidRequest));
+    old.leave(&mut harness);
+    settle(&mut harness, &mut new);
     assert_eq!(new[0].partitions(Role::Active), [0]);
 }
