@@ -48,7 +48,7 @@ pub use state::{
     AlterConfigPolicy, ControllerSettings, CreateTopicPolicy, MAX_PARTITIONS_PER_REQUEST,
     PRODUCER_ID_BLOCK, check_topic_name, remote_deletions, topic_name_problem,
 };
-pub use state::{owner_of, writer_of};
+pub use state::{owner_of, topic_writer, writer_of};
 
 #[cfg(test)]
 mod tests;

@@ -143,16 +143,12 @@ impl RemotePartition {
         &self,
         change: impl Fn(&mut Manifest) -> Result<(), TieringError>,
     ) -> Result<Manifest, TieringError> {
-        let mut attempt = 0;
-        loop {
-            attempt += 1;
+        retry_conflicts(|| async {
             let mut manifest = self.load_or_rebuild().await?;
             change(&mut manifest)?;
-            match self.commit(manifest).await {
-                Err(TieringError::Conflict(_)) if attempt < ATTEMPTS => {}
-                result => return result,
-            }
-        }
+            self.commit(manifest).await
+        })
+        .await
     }
 
     /// Commits a manifest with `leader_epoch`. No earlier leader, and no request still in flight, can commit after it.
@@ -206,4 +202,17 @@ impl RemotePartition {
         }
         Ok(())
     }
+}
+
+/// Repeats an operation that commits a manifest, while other writers commit first.
+pub(super) async fn retry_conflicts<T, F: Future<Output = Result<T, TieringError>>>(
+    operation: impl Fn() -> F,
+) -> Result<T, TieringError> {
+    for _ in 1..ATTEMPTS {
+        match operation().await {
+            Err(TieringError::Conflict(_)) => {}
+            result => return result,
+        }
+    }
+    operation().await
 }

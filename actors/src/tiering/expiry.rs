@@ -6,9 +6,9 @@ use std::time::Duration;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::{ErrorCode, Offset, Uuid};
 
+use super::TieringError;
 use super::archiver::Context;
 use super::plan::{self, LocalLog};
-use super::{Manifest, TieringError};
 use crate::controller::writer_of;
 use crate::partition::Route;
 
@@ -48,11 +48,13 @@ impl Expiry {
             return Ok(None);
         };
         let published = storage.published(&self.route.view);
-        let mut manifest = Manifest::clone(&published.manifest.unwrap_or_default());
-        manifest.truncate(published.shared_end);
+        let mut manifest = published.manifest.unwrap_or_default();
+        if manifest.tiered_end().is_some_and(|end| end > published.shared_end) {
+            Arc::make_mut(&mut manifest).truncate(published.shared_end);
+        }
         if writer_of(&node.image.get(), self.owner).is_none() {
             // A restored backup expires nothing before its take-over, unless its own records fill the disk.
-            manifest.segments.clear();
+            Arc::make_mut(&mut manifest).segments.clear();
             log.retention_ms = None;
         }
         let first_check = storage.0.started_at + node.duration(CHECK_INTERVAL);

@@ -13,7 +13,7 @@ use odeon_model::{NodeId, TopicId, Uuid};
 
 use super::peers::{Heartbeat, LEASE_MAX, LEASE_MIN, MISSED, Peers};
 use super::{RemoteStorage, StoreError, TieringContext, TieringError};
-use crate::controller::{owner_of, remote_deletions, writer_of};
+use crate::controller::{remote_deletions, topic_writer};
 
 const DIRECTORY: &str = "clusters/heartbeats";
 /// The shortest interval, and the wait before a retry.
@@ -61,10 +61,7 @@ struct Topics {
 
 impl Topics {
     fn of(image: &MetadataImage) -> Self {
-        let is_written = |name: &str| {
-            owner_of(image, name).is_some_and(|owner| writer_of(image, owner).is_some())
-        };
-        let written = image.topics().filter(|topic| is_written(&topic.name));
+        let written = image.topics().filter(|topic| topic_writer(image, &topic.name).is_some());
         let tiered: BTreeSet<_> = written.map(|topic| topic.id).collect();
         let mut all = tiered.clone();
         all.extend(remote_deletions(image).into_iter().map(|(id, _)| id));

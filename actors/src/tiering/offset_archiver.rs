@@ -15,7 +15,7 @@ use odeon_model::PartitionId;
 
 use super::group_offsets::GroupOffsets;
 use super::{SharedStore, TieringError, envelope};
-use crate::controller::{owner_of, writer_of};
+use crate::controller::{owner_of, topic_writer};
 use crate::group::GroupProgress;
 use crate::tiering::TieringContext;
 
@@ -112,8 +112,7 @@ fn objects(
     let mut objects = BTreeMap::<String, GroupOffsets>::new();
     for group in groups {
         for (name, offsets) in group.offsets {
-            let writer = owner_of(image, &name).and_then(|owner| writer_of(image, owner));
-            if let Some((topic, owner)) = image.topic(&name).zip(writer) {
+            if let Some((topic, owner)) = image.topic(&name).zip(topic_writer(image, &name)) {
                 let object =
                     objects.entry(GroupOffsets::key(topic.id, owner, coordinator)).or_default();
                 object.owner = owner;

@@ -11,7 +11,7 @@ use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 
 use super::{RemoteStorage, Store, StoreError, TieringError};
-use crate::controller::{owner_of, remote_deletions, writer_of};
+use crate::controller::{remote_deletions, topic_writer};
 use crate::tiering::TieringContext;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -74,9 +74,8 @@ fn note_result(storage: &RemoteStorage, has_passed: bool, now: Duration) {
 
 /// Returns whether the cluster is recovered and has nothing to write, so that it must not create a marker either.
 fn only_reads(cluster_id: &str, image: &MetadataImage) -> bool {
-    let mut owners = image.topics().filter_map(|topic| owner_of(image, &topic.name));
     odeon_mesh::is_recovered(cluster_id)
-        && owners.all(|owner| writer_of(image, owner).is_none())
+        && image.topics().all(|topic| topic_writer(image, &topic.name).is_none())
         && remote_deletions(image).is_empty()
 }
 

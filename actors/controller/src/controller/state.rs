@@ -73,8 +73,7 @@ mod topics;
 pub use cluster::PRODUCER_ID_BLOCK;
 pub use names::{check_topic_name, topic_name_problem};
 pub(super) use tiering::give_up_writing;
-pub use tiering::remote_deletions;
-pub use tiering::{owner_of, writer_of};
+pub use tiering::{owner_of, remote_deletions, topic_writer, writer_of};
 pub use topics::MAX_PARTITIONS_PER_REQUEST;
 
 use sessions::Sessions;

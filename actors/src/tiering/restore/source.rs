@@ -8,13 +8,11 @@ use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
 use super::{Result, StoredPartition, StoredTopic, concurrently, other};
 use crate::controller::TopicOrigin;
 use crate::tiering::branches::BRANCHES;
+use crate::tiering::commit::retry_conflicts;
 use crate::tiering::group_offsets::{GroupOffsets, Offsets};
 use crate::tiering::manifest::TAKEN_OVER;
 use crate::tiering::repair::GAP;
-use crate::tiering::{Manifest, RemotePartition, SharedStore, TieringError};
-
-/// How often a take-over is tried while the previous owner commits.
-const ATTEMPTS: usize = 8;
+use crate::tiering::{Manifest, RemotePartition, SharedStore};
 
 /// A topic's objects.
 pub(super) struct Source<'a> {
@@ -45,7 +43,7 @@ impl Source<'_> {
         topic: &mut StoredTopic,
     ) -> Result<(TopicOrigin, Vec<String>)> {
         let read = concurrently(self.count as usize, |index| {
-            self.partition(index as PartitionId, take_over).boxed()
+            retry_conflicts(move || self.partition(index as PartitionId, take_over)).boxed()
         });
         let found = read.await?;
         let origin = TopicOrigin {
@@ -60,17 +58,6 @@ impl Source<'_> {
     }
 
     async fn partition(&self, index: PartitionId, take_over: bool) -> Result<Found> {
-        let mut attempt = 0;
-        loop {
-            attempt += 1;
-            match self.try_partition(index, take_over).await {
-                Err(TieringError::Conflict(_)) if attempt < ATTEMPTS => {}
-                result => return result,
-            }
-        }
-    }
-
-    async fn try_partition(&self, index: PartitionId, take_over: bool) -> Result<Found> {
         let remote = RemotePartition::new(self.store.clone(), self.id, index);
         let newest = remote.load_or_rebuild().await?;
         check_not_deleted(&newest)?;

@@ -40,6 +40,11 @@ pub fn writer_of(image: &MetadataImage, owner: Uuid) -> Option<Uuid> {
     token.map_or(Some(owner), |token| token.parse().ok())
 }
 
+/// Returns a topic's writer token, or `None` if it is not tiered or the cluster must not change its objects.
+pub fn topic_writer(image: &MetadataImage, topic: &str) -> Option<Uuid> {
+    writer_of(image, owner_of(image, topic)?)
+}
+
 fn entry(resource: &str, key: Uuid, value: Option<String>) -> ConfigRecord {
     ConfigRecord {
         resource_type: ConfigResourceType::Topic.code(),
