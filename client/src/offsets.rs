@@ -1,4 +1,4 @@
-//! Offsets by place or time, asked of each partition's leader.
+//! Looks up offsets by position or timestamp at each partition's leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -156,8 +156,8 @@ impl Client {
         failure.map(|()| last)
     }
 
-    /// The leader of a partition. Where the topic is not known, the cluster is asked once, and another broker each
-    /// time: a leader that is cut off from the others names itself for ever.
+    /// Returns a partition's leader. An unknown topic is looked up once, at another broker each time, because an
+    /// isolated leader names itself indefinitely.
     pub(crate) async fn leader_now(
         &self,
         partition: &TopicPartition,

@@ -1,4 +1,4 @@
-//! What is no longer wanted of a log.
+//! Deletes the records before an offset.
 
 use std::collections::BTreeMap;
 

@@ -14,8 +14,7 @@ use super::{Link, Outgoing, Waiter};
 const MAX_BURST: usize = 64;
 /// Slices of one vectored write at most; the system takes 1,024.
 const MAX_SLICES: usize = 256;
-/// Room that is made in the read buffer at a time, at least and at most: a fetch of a mebibyte of records, with
-/// what is around them, fits at once and is never copied.
+/// The bounds of each growth of the read buffer. A fetch response with 1 MiB of records fits without a copy.
 const READ_BYTES: std::ops::RangeInclusive<usize> = 16 * 1024..=2 * 1024 * 1024;
 
 /// Writes what is queued until the connection is closed from either end.
@@ -98,7 +97,7 @@ pub(super) async fn read_responses<R: AsyncRead + Unpin>(
         if correlation_id != Some(waiter.correlation_id) {
             return link.fail("received a response out of order");
         }
-        // Whoever gave up waiting does not care.
+        // The caller may have stopped waiting.
         let _ = waiter.answer.send(frame);
     }
 }

@@ -15,11 +15,10 @@ use crate::ClientError;
 use crate::error::check;
 use crate::security::{Mechanism, Sasl};
 
-/// What a client says after a refused token, so that the broker says why (RFC 7628).
+/// The client's message after a rejected token, which makes the broker report the error (RFC 7628).
 const GO_ON: &str = "\x01";
 
-/// Shows the broker who this client is. Returns for how long it will believe that; it closes the connection
-/// then (KIP-368).
+/// Authenticates the client. Returns the session's lifetime, after which the broker closes the connection (KIP-368).
 pub(super) async fn authenticate(
     connection: &Connection,
     sasl: &Sasl,

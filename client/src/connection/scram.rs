@@ -1,4 +1,4 @@
-//! SCRAM: both sides prove that they know a password, and neither says it. Pure.
+//! SCRAM: both sides prove that they know a password without sending it. Pure.
 //!
 //! ```text
 //! client                                         broker
@@ -17,7 +17,7 @@ use odeon_sasl::scram::{escape_name, is_equal};
 
 use crate::security::{Credentials, ScramHash};
 
-/// How much work a broker may ask for. Kafka's least; far above its most.
+/// The iterations that a broker may request: from Kafka's minimum to far above its maximum.
 const ITERATIONS: RangeInclusive<u32> = 4_096..=200_000;
 /// `n,,` in base64: no channel binding.
 const NO_BINDING: &str = "biws";
@@ -35,7 +35,7 @@ pub(super) struct Scram {
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) message: String,
-    /// What the broker signs, if it knows the password.
+    /// The signature that is expected from a broker that knows the password.
     signature: Vec<u8>,
 }
 
@@ -56,7 +56,7 @@ impl Scram {
         format!("n,,{}", self.opening)
     }
 
-    /// Answers the broker's challenge; or why that makes no sense.
+    /// Responds to the broker's challenge, or returns why the challenge is invalid.
     pub(super) fn answer(
         &self,
         credentials: &Credentials,
@@ -145,7 +145,7 @@ mod tests {
     ];
 
     #[test]
-    fn the_published_exchange_comes_out() {
+    fn the_exchange_matches_the_published_example() {
         for example in EXAMPLES {
             let scram = Scram::new(example.hash, "user", example.nonce.to_owned());
             assert_eq!(scram.first(), format!("n,,n=user,r={}", example.nonce));

@@ -49,7 +49,7 @@ impl BrokerVersions {
     }
 }
 
-/// Asks a broker that is known to have our version for all others.
+/// Requests the API versions of a broker that is known to support [`FIRST_VERSION`].
 pub(super) async fn ask(connection: &Connection) -> Result<BrokerVersions, ClientError> {
     let timeout = connection.inner.options.request_timeout;
     let request = request(FIRST_VERSION);
@@ -68,14 +68,14 @@ fn request(version: i16) -> ApiVersionsRequest {
     request
 }
 
-/// Asks a broker for its versions. A broker that does not have ours answers in version 0.
+/// Requests a broker's API versions. A broker that lacks the request's version responds in version 0.
 pub(super) async fn negotiate(connection: &Connection) -> Result<BrokerVersions, ClientError> {
     let mut version = FIRST_VERSION;
     loop {
         let timeout = connection.inner.options.request_timeout;
         let answer = connection.submit_frame(&request(version), version)?;
         let frame = connection.wait_for(ApiKey::ApiVersions, answer, timeout).await?;
-        // Behind the correlation id stands the error code, in every version.
+        // In every version, the error code follows the correlation id.
         let code = frame.get(4..6).and_then(|bytes| bytes.first_chunk().copied());
         let code =
             code.map_or(ErrorCode::None, |bytes| ErrorCode::from_code(i16::from_be_bytes(bytes)));
@@ -95,7 +95,7 @@ pub(super) async fn negotiate(connection: &Connection) -> Result<BrokerVersions,
 impl Connection {
     /// Completes when the broker has read all that was sent before, or never will.
     pub(crate) async fn drain(&self) {
-        // It need not be of any use: what counts is that it comes behind.
+        // Any request would do, because a broker reads a connection's requests in order.
         if let Err(error) = self.call(&request(FIRST_VERSION)).await {
             tracing::debug!(
                 %error,

@@ -1,4 +1,4 @@
-//! Who reads what: the range assignor, and the consumer protocol's wrapping of all assignors.
+//! The range assignor, and the consumer protocol's encoding of subscriptions and assignments.
 //!
 //! Source: `org.apache.kafka.clients.consumer.RangeAssignor`,
 //! `org.apache.kafka.clients.consumer.internals.ConsumerProtocol`.
@@ -31,13 +31,13 @@ pub(super) struct Subscriber {
     pub(super) member_id: String,
     pub(super) instance_id: Option<String>,
     pub(super) topics: Vec<String>,
-    /// What it reads until it is told to let go of it; since which generation, -1 for none.
+    /// The partitions that it owns until they are revoked, and their generation, or -1.
     pub(super) owned: BTreeSet<TopicPartition>,
     pub(super) generation: i32,
 }
 
 impl Subscriber {
-    /// A member by what it said when it joined (see [`encode_subscription`]).
+    /// Decodes a member's subscription (see [`encode_subscription`]).
     pub(super) fn read(
         member_id: String,
         instance_id: Option<String>,
@@ -97,8 +97,7 @@ pub(super) fn assign(subscribers: &[Subscriber], partitions: &BTreeMap<String, u
     assignment
 }
 
-/// What a member says when it joins: the topics it wants, and what it reads meanwhile, as a member of
-/// `generation`.
+/// Encodes a joining member's topics, and the partitions that it owns in `generation`.
 pub(super) fn encode_subscription(
     topics: &[String],
     owned: &BTreeSet<TopicPartition>,
@@ -122,7 +121,7 @@ pub(super) fn encode_subscription(
     encode(&subscription, ConsumerProtocolSubscription::MAX_VERSION)
 }
 
-/// What the group's leader tells a member.
+/// Encodes the assignment that the leader sends to a member.
 pub(super) fn encode_assignment(partitions: &[TopicPartition]) -> Result<Bytes, EncodeError> {
     let indexes = partitions.iter().map(|one| (one, one.partition));
     let topics = by_topic(indexes).into_iter();
@@ -133,7 +132,7 @@ pub(super) fn encode_assignment(partitions: &[TopicPartition]) -> Result<Bytes, 
     encode(&assignment, 1)
 }
 
-/// What a member is to read.
+/// Decodes a member's assignment.
 pub(crate) fn decode_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>, DecodeError> {
     if bytes.is_empty() {
         return Ok(Vec::new());

@@ -1,4 +1,4 @@
-//! Fetches: positions to a request, an answer to records.
+//! Builds Fetch requests from positions, and decodes their responses into records.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -18,22 +18,21 @@ use crate::Cluster;
 /// The last version that names topics; later ones have their ids.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
-/// The first version that says in which epoch the last record was.
+/// The first version with the leader epoch of the last fetched record.
 pub(super) const FIRST_VERSION_WITH_LAST_EPOCH: i16 = 12;
 
-/// An offset, and the leader's epoch of the record before it, -1 when that is not known: by it a broker sees that
-/// the log was cut.
+/// An offset, and the leader epoch of the record before it, or -1 if unknown. A broker detects truncation by it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) offset: Offset,
     pub(super) epoch: LeaderEpoch,
 }
 
-/// What one fetch asks for: partitions and where each begins.
+/// The partitions of one fetch, with their positions.
 pub(super) type Wanted = BTreeMap<TopicPartition, Place>;
 
-/// The request for `wanted`, and the newest version that can carry it. Brokers fill an answer in the order of
-/// the request, up to a limit: it begins behind `served`, so that each partition has its turn.
+/// Returns the request for `wanted`, and the newest version that can carry it. Brokers fill a response in request
+/// order up to a limit, so the request starts after `served`, and no partition starves.
 pub(super) fn build(
     wanted: &Wanted,
     served: Option<&TopicPartition>,
@@ -82,11 +81,11 @@ fn bytes(bytes: usize) -> i32 {
     i32::try_from(bytes).unwrap_or(i32::MAX)
 }
 
-/// What came for one partition.
+/// The result of a fetch for one partition.
 #[derive(Debug)]
 pub(super) struct Fetched {
     pub(super) partition: TopicPartition,
-    /// Where the fetch began; it is void if the position has moved since.
+    /// The fetch offset. The result is stale if the position has moved since.
     pub(super) asked: Offset,
     pub(super) code: ErrorCode,
     pub(super) high_watermark: Offset,
@@ -95,15 +94,15 @@ pub(super) struct Fetched {
     pub(super) size_bytes: usize,
     pub(super) batches: Vec<Whole>,
     pub(super) aborted: Vec<AbortedTransaction>,
-    /// The log has ended here since, and what was read behind it is not in it any more.
+    /// The offset to which the log was truncated. Records that were read after it are no longer in the log.
     pub(super) cut_at: Option<Offset>,
 }
 
-/// A batch; or, as the last one, why there is none where one should be.
+/// A complete batch or, as the last element, the error that ended the decoding.
 pub(super) type Whole = Result<(BatchHeader, Bytes), RecordsError>;
 
 impl Fetched {
-    /// The place behind the last batch.
+    /// The position after the last batch.
     pub(super) fn end(&self) -> Place {
         let last = self.batches.iter().flatten().next_back();
         Place {
@@ -114,12 +113,12 @@ impl Fetched {
 }
 
 fn whole_batches(records: Bytes) -> Vec<Whole> {
-    // A broker cuts its answer at a limit, not at a batch.
+    // A broker may truncate the last batch at the size limit.
     let is_cut = |one: &Whole| matches!(one, Err(RecordsError::Truncated { .. }));
     split_batches(records).filter(|one| !is_cut(one)).collect()
 }
 
-/// Takes an answer apart. Partitions that were not asked for are left out.
+/// Splits a response by partition, and drops partitions that were not requested.
 pub(super) fn take_apart(
     response: FetchResponse,
     wanted: &Wanted,
@@ -162,7 +161,7 @@ pub(super) fn take_apart(
     fetched
 }
 
-/// Records, and the position behind them.
+/// Records, and the position after them.
 #[derive(Debug, Default)]
 pub(super) struct Read {
     pub(super) records: Vec<ConsumedRecord>,
@@ -258,7 +257,7 @@ fn read_records(
     Ok(())
 }
 
-/// Which producers' transactions, at this place of the log, will turn out aborted.
+/// Tracks which producers are in an aborted transaction at the current offset.
 #[derive(Debug)]
 pub(super) struct Transactions {
     /// By falling first offset, so that the next one is at the end.

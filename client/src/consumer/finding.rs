@@ -1,4 +1,4 @@
-//! Where partitions begin: where their group has got to, or at a place or a time that their leaders find.
+//! Finds the start positions of partitions: the group's committed offsets, or offsets that their leaders look up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,8 +11,8 @@ use crate::retry::Outage;
 use crate::{ClientError, OffsetSpec};
 
 impl Consumer {
-    /// Finds offsets, as far as the group's coordinator and the partitions' leaders answer. Returns how long to wait
-    /// at most before the others are to be asked again.
+    /// Finds the positions for which the coordinator or the leaders respond. Returns the longest wait before the
+    /// others are retried.
     pub(super) async fn find_positions(&mut self) -> Result<Duration, ClientError> {
         loop {
             let now = self.client.clock().monotonic();
@@ -31,16 +31,16 @@ impl Consumer {
             if of_group.is_empty() && wanted.is_empty() {
                 return Ok(again);
             }
-            // What is known need not wait for it.
+            // Partitions that have a position need not wait for the lookup.
             self.fetch().await?;
-            // Seldom: a poll shall not carry its future about.
+            // Lookups are rare, so boxing them keeps a poll's future small.
             let committed = Box::pin(self.find_committed(&of_group)).await;
             let found = Box::pin(self.find(&wanted)).await;
             committed.and(found)?;
         }
     }
 
-    /// One attempt. What it does not find is put off.
+    /// Makes one attempt, and postpones the partitions that fail.
     async fn find(&mut self, wanted: &Wanted) -> Result<(), ClientError> {
         let mut by_leader: BTreeMap<NodeId, Wanted> = BTreeMap::new();
         let mut failure = Ok(());
@@ -59,7 +59,7 @@ impl Consumer {
         }
         let (client, isolation) = (self.client.clone(), self.config.isolation);
         let mut found = Found::new();
-        // One that does not answer shall not have the poll give up what others say.
+        // One unresponsive leader must not make the poll discard the others' responses.
         let limit = TROUBLE / 2;
         let asked = client.ask_leaders(&by_leader, isolation, limit, &mut found);
         match asked.await {
@@ -90,14 +90,14 @@ impl Consumer {
                     position.next = Some(found.offset);
                     position.outage = None;
                 }
-                // A time behind the last record: one more round finds the end.
+                // The timestamp is after the last record, so the next round looks up the end.
                 None => position.start = Some(Start::Find(OffsetSpec::Latest)),
             }
         }
         failure
     }
 
-    /// Says it once.
+    /// Warns at a partition's first failure only.
     pub(super) fn note_missing(&self, partition: &TopicPartition, error: &ClientError) {
         let position = self.positions.get(partition);
         if position.is_some_and(|position| position.not_before.is_zero()) {

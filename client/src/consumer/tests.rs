@@ -28,7 +28,7 @@ impl Transport for Brokers {
     }
 }
 
-/// Says that it leads `t-0` itself, in the epoch of its id. Only the second one, which does, has a record.
+/// Claims to lead `t-0`, with its id as the epoch. Only the second broker, the real leader, has a record.
 #[derive(Debug, Clone, Copy)]
 struct Broker(NodeId);
 
@@ -100,7 +100,7 @@ fn versions() -> ApiVersionsResponse {
     ApiVersionsResponse { api_keys: keys.map(version).into(), ..Default::default() }
 }
 
-/// A consumer that has heard of the cluster from the first broker.
+/// A consumer whose metadata is from the first broker.
 async fn consumer() -> Consumer {
     let address = HostPort { host: HOST.to_owned(), port: 1 };
     let client = Client::with_config(ClientConfig {
@@ -112,7 +112,7 @@ async fn consumer() -> Consumer {
 }
 
 #[tokio::test]
-async fn a_leader_that_is_cut_off_is_left_for_the_one_behind_it() {
+async fn a_consumer_leaves_an_isolated_leader_for_its_successor() {
     let mut consumer = consumer().await;
     consumer.assign([(TopicPartition::new("t", 0), Start::At(0))]);
     let records = consumer.poll(Duration::from_secs(30)).await.unwrap();

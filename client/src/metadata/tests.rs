@@ -35,7 +35,7 @@ fn a_leader_of_an_older_epoch_is_not_taken_over() {
 }
 
 #[test]
-fn a_forgotten_leader_is_not_named_again_by_who_lags_behind() {
+fn stale_metadata_does_not_restore_a_forgotten_leader() {
     let (mut cluster, _) = Cluster::default().with(answer(5, 1, 0), false, Duration::ZERO);
     cluster.forget_leader(&TopicPartition::new("t", 0));
     assert!(cluster.leader("t", 0).is_none() && cluster.topic("t").is_some());
@@ -46,7 +46,7 @@ fn a_forgotten_leader_is_not_named_again_by_who_lags_behind() {
 }
 
 #[test]
-fn a_topic_that_fails_is_forgotten_and_its_error_told() {
+fn a_topic_that_fails_is_forgotten_and_its_error_reported() {
     let (cluster, _) = Cluster::default().with(answer(5, 1, 0), false, Duration::ZERO);
     let (cluster, errors) = cluster.with(answer(0, 0, 3), false, Duration::ZERO);
     assert_eq!(errors["t"], ErrorCode::UnknownTopicOrPartition);

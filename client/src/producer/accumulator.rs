@@ -24,7 +24,7 @@ mod queue;
 
 use queue::Queue;
 
-/// The settings that decide what leaves when.
+/// The settings that decide when batches are sent.
 #[derive(Debug, Clone)]
 pub(super) struct Rules {
     /// A batch takes records up to this size.
@@ -39,19 +39,19 @@ pub(super) struct Rules {
     pub(super) max_request_bytes: usize,
 }
 
-/// What batches are made of.
+/// The memory and the creation time for a batch.
 #[derive(Debug)]
 pub(super) struct Room {
     pub(super) permit: Permit,
     pub(super) now: Duration,
 }
 
-/// What became of a record that was to be added.
+/// The result of appending a record.
 #[derive(Debug)]
 pub(super) enum Appended {
-    /// It is in a batch. `news` says that the sender should look.
+    /// The record is in a batch. `news` means that the sender must be woken.
     Done { delivery: Delivery, news: bool },
-    /// It needs a new batch, or a larger one: come back with room for so many bytes.
+    /// The record needs a new or larger batch. Retry with this many bytes of memory.
     NeedsRoom(usize),
 }
 
@@ -62,24 +62,24 @@ pub(super) enum Target {
     Node(NodeId),
     /// To a broker that takes no more at the moment.
     Busy,
-    /// Nobody knows: metadata is wanted.
+    /// The leader is unknown, so metadata must be refreshed.
     Unknown,
 }
 
-/// What can leave now.
+/// The batches that are ready to be sent.
 #[derive(Debug, Default)]
 pub(super) struct Drained {
     /// At most one batch of each partition, with the stamp it must carry.
     pub(super) requests: BTreeMap<NodeId, Vec<(Batch, Option<Stamp>)>>,
-    /// Topics with batches that have nowhere to go.
+    /// The topics that have batches but no known leader.
     pub(super) unknown: BTreeSet<Arc<str>>,
     /// When to look again, unless something happens before.
     pub(super) wake: Option<Duration>,
 }
 
-/// A batch begins with memory for so much, unless the one before it was larger.
+/// A batch's initial memory, unless the previous batch was larger.
 const FIRST_BYTES: usize = 16 * 1024;
-/// More buffers are not kept.
+/// The most buffers that are kept for reuse.
 const MOST_SPARE: usize = 8;
 
 /// All queues of a producer.
@@ -87,20 +87,20 @@ const MOST_SPARE: usize = 8;
 pub(super) struct Accumulator {
     queues: Vec<Queue>,
     places: HashMap<TopicPartition, usize>,
-    /// The place that was asked for last: most records go where the one before them went.
+    /// The index of the last queue used, because consecutive records mostly go to the same partition.
     last: usize,
-    /// The queue that is looked at first; moves on, so that none is left behind.
+    /// The queue that is drained first. It rotates, so that no queue starves.
     cursor: usize,
     next_order: u64,
-    /// Whoever flushes or waits for memory: nothing lingers then.
+    /// The number of callers that flush or wait for memory. Batches do not linger while there are any.
     pub(super) urgent: usize,
     /// No more records are taken.
     pub(super) closed: bool,
-    /// What all records belong to, if the producer writes in transactions.
+    /// The open transaction of a transactional producer.
     pub(super) transaction: Option<Ongoing>,
     /// What flushes wait for, by order.
     unfinished: BTreeMap<Order, Arc<Fate>>,
-    /// Buffers of batches that are done with: memory that is in use costs less than new.
+    /// The buffers of finished batches, which are cheaper to reuse than to allocate.
     spare: Vec<Vec<u8>>,
     pub(super) metrics: ProducerMetrics,
     /// The last error that was retried, until a batch is acknowledged.
@@ -330,7 +330,7 @@ impl Accumulator {
         batches.insert(at, batch);
     }
 
-    /// A batch is not in flight any more; its queue.
+    /// Marks a batch as no longer in flight, and returns its queue.
     fn land(&mut self, batch: &Batch) -> &mut Queue {
         let queue = self.queue_of(batch);
         queue.in_flight.retain(|order| *order != batch.order);
@@ -363,7 +363,7 @@ impl Accumulator {
         })
     }
 
-    /// Sequence numbers begin anew, under a new identity.
+    /// Restarts the sequence numbers at 0, for a new identity.
     pub(super) fn restart_sequences(&mut self) {
         for queue in &mut self.queues {
             queue.next_sequence = 0;
@@ -385,7 +385,7 @@ impl Accumulator {
         self.queues.iter().any(|queue| !queue.batches.is_empty())
     }
 
-    /// What is not done with now, for a flush.
+    /// The batches for which a flush that starts now must wait.
     pub(super) fn unfinished(&self) -> Vec<Arc<Fate>> {
         self.unfinished.values().cloned().collect()
     }

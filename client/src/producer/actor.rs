@@ -1,4 +1,4 @@
-//! A producer that is an actor: records come as messages, each is answered once it is written.
+//! A producer as an actor: each record is a message, which gets a reply when it is written.
 //!
 //! ```text
 //! mailbox --> taken in, in order, while there is memory --> batches --> brokers
@@ -92,7 +92,7 @@ impl ractor::Actor for ProducerActor {
         let taken = self.producer.enqueue(record).await;
         let outcome = outcome(Arc::clone(&self.producer), taken);
         odeon_kernel::spawn(async move {
-            // Whoever gave up waiting does not care.
+            // The caller may have stopped waiting.
             let _ = written.send(outcome.await);
         });
         Ok(())

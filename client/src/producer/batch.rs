@@ -1,4 +1,4 @@
-//! A batch on its way: filled, built, sent, perhaps sent again.
+//! A producer's batch, which is filled, built, sent and possibly retried.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use odeon_records::{
 use super::record::{Delivery, Fate, Outcome, RecordRef};
 use crate::ClientError;
 
-/// Who writes, for a broker that tells doubles from new batches by it.
+/// The producer id and epoch, by which a broker recognizes duplicate batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) producer_id: ProducerId,
     pub(super) epoch: ProducerEpoch,
-    /// How its transactions go, if it writes in any.
+    /// The transaction protocol, if the producer is transactional.
     pub(super) transactions: Option<TransactionVersion>,
 }
 
@@ -45,11 +45,11 @@ pub(super) fn next_sequence(sequence: i32, records: i32) -> i32 {
     i32::try_from(wrapped).unwrap_or(0)
 }
 
-/// The place of a batch among all of its producer. The first number rises with every batch that is begun, the
-/// second tells the parts of one apart that was split: which of its records is their first.
+/// A batch's position among those of its producer. The first number increases with each new batch. The second orders
+/// the parts of a split batch: it is the index of the part's first record.
 pub(super) type Order = (u64, i32);
 
-/// What a batch of our own making is read with: there is nothing to guard against.
+/// The limits for reading this producer's own batches, which are trusted.
 const OWN: Limits = Limits {
     max_records: i32::MAX as usize,
     max_headers: i32::MAX as usize,
@@ -69,12 +69,12 @@ pub(super) struct Batch {
     /// Not to be sent again before this.
     pub(super) not_before: Duration,
     pub(super) stamp: Option<Stamp>,
-    /// A broker has said that nothing was written under the stamp.
+    /// A broker has confirmed that nothing was written under the stamp.
     pub(super) is_unwritten: bool,
     /// An attempt to write its records had an unknown outcome. Only the stamp then prevents a duplicate, so the batch
     /// never gets another one.
     pub(super) may_be_stored: bool,
-    /// What the last attempt ended with.
+    /// The error of the last attempt.
     pub(super) last_error: Option<String>,
     records: i32,
     builder: BatchBuilder,
@@ -116,7 +116,7 @@ impl Batch {
         }
     }
 
-    /// The memory that it lacks for a record of `bytes`: as much again as it has, up to `limit`.
+    /// The extra memory needed for a record of `bytes`. The memory doubles, up to `limit`.
     pub(super) fn lack(&self, bytes: usize, limit: usize) -> usize {
         let has = self.memory.iter().map(Permit::bytes).sum::<u64>() as usize;
         let lack = (self.builder.size_bytes() + bytes).saturating_sub(has);
@@ -149,7 +149,7 @@ impl Batch {
         self.records
     }
 
-    /// No record comes in any more.
+    /// Closes the batch to further records.
     pub(super) fn seal(&mut self) {
         self.sealed = true;
     }
@@ -217,7 +217,7 @@ impl Batch {
             parts.push(part);
         }
         if let Some(last) = parts.last_mut() {
-            // It is the last to go: until then they count for as much as before.
+            // The last part finishes last, so the memory stays charged for all parts until then.
             last.memory = std::mem::take(&mut self.memory);
         }
         Ok(parts)
@@ -237,12 +237,12 @@ impl Batch {
         part
     }
 
-    /// What becomes of the batch.
+    /// The shared handle on which the batch's outcome is published.
     pub(super) fn fate(&self) -> Arc<Fate> {
         Arc::clone(&self.fate)
     }
 
-    /// Tells the records' senders what became of it. Leaves its buffer, unless somebody still reads there.
+    /// Publishes the outcome to the records' senders. Returns the buffer for reuse, unless it is still shared.
     pub(super) fn settle(mut self, outcome: Outcome) -> Option<Vec<u8>> {
         self.fate.settle(outcome);
         let mut buffer = self.built.take()?.try_into_mut().ok()?;
@@ -252,7 +252,7 @@ impl Batch {
 }
 
 impl Drop for Batch {
-    /// Nobody sends it any more.
+    /// Fails the records of an unfinished batch, which will never be sent.
     fn drop(&mut self) {
         self.fate.settle(Outcome::Over(Err(ClientError::Closed)));
     }

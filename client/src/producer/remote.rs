@@ -19,7 +19,7 @@ use crate::ClientError;
 
 type Outcome = Result<RecordMetadata, ClientError>;
 
-/// The layout, as the name of the message: others may come.
+/// The message's name, which identifies its encoding so that others can be added.
 const VARIANT: &str = "produce-1";
 /// Layouts have no versions.
 const VERSION: i16 = 0;
@@ -39,8 +39,8 @@ impl ractor::Message for Produce {
         let timeout = written.get_timeout();
         let (reply, answer) = oneshot::channel();
         odeon_kernel::spawn(async move {
-            // Without an answer the port is dropped, and the caller knows. The other node says nothing when
-            // the time is over.
+            // Without a reply, the port is dropped, which the caller notices. The other node sends nothing after a
+            // timeout.
             let answer = match timeout {
                 Some(limit) => ractor::concurrency::timeout(limit, answer).await.ok(),
                 None => Some(answer.await),
@@ -71,7 +71,7 @@ impl ractor::Message for Produce {
         let record = record.map_err(|_| BoxedDowncastErr)?;
         let (written, outcome) = oneshot::channel();
         odeon_kernel::spawn(async move {
-            // Another node does not see that a port is dropped: it is always told something.
+            // Another node cannot notice a dropped port, so it always gets a reply.
             let outcome = outcome.await.unwrap_or(Err(ClientError::Closed));
             if let Ok(answer) = write(|encoder| write_outcome(encoder, outcome)) {
                 let _ = reply.send(answer);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_actor_that_ends_without_an_answer_is_heard_of() {
+    async fn an_actor_that_stops_without_a_reply_is_reported() {
         let (port, outcome) = oneshot::channel();
         let message = ractor::Message::serialize(Produce(Record::to("t"), port.into()));
         drop(<Produce as ractor::Message>::deserialize(message.unwrap()).unwrap());

@@ -1,4 +1,4 @@
-//! Batches to a request, and its answer to what became of each.
+//! Builds a Produce request from batches, and finds each batch's result in the response.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ pub(super) fn build(
     (request, newest)
 }
 
-/// What a broker says about one batch.
+/// The broker's result for one batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Verdict {
     pub(super) code: ErrorCode,
@@ -72,7 +72,7 @@ pub(super) struct Verdict {
     pub(super) append_time_ms: i64,
 }
 
-/// The verdicts of an answer, by topic (name or id, as the version has it) and partition.
+/// The results of a response, by topic (name or id, depending on the version) and partition.
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
     by_name: HashMap<(String, PartitionId), Verdict>,
@@ -96,7 +96,7 @@ impl Verdicts {
         verdicts
     }
 
-    /// What was said about a batch; `ids` are the topic ids that the request named.
+    /// Takes a batch's result. `ids` are the topic ids that the request named.
     pub(super) fn of(
         &mut self,
         batch: &Batch,
@@ -112,7 +112,7 @@ impl Verdicts {
 }
 
 impl Verdict {
-    /// Whether the producer's last transaction is still on its way to its end.
+    /// Whether the producer's previous transaction is still ending.
     pub(super) fn is_early(&self) -> bool {
         self.code == ErrorCode::ConcurrentTransactions
     }
@@ -131,7 +131,7 @@ impl Verdict {
     }
 }
 
-/// Whether an error says that the client's picture of the cluster is out of date.
+/// Whether an error means that the client's metadata is stale.
 pub(super) fn is_about_metadata(code: ErrorCode) -> bool {
     matches!(
         code,

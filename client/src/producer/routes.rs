@@ -1,4 +1,4 @@
-//! Where records go: the topics of a producer as it knows them, and a partition for each record.
+//! A producer's cached topics, and the choice of a partition for each record.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,12 +10,10 @@ use super::{ProducerConfig, Record};
 use crate::partitioner::{Sticky, partition_for_key};
 use crate::{ClientError, Topic};
 
-/// What goes to one partition before another one gets its share, at most: a slow producer shall not leave
-/// all but one without records for long.
+/// The most bytes for one partition before another is chosen, so that a slow producer still spreads its records.
 const STICKY_BYTES: usize = 16 * 1024;
 
-/// The topics that a producer writes to. Most records are for that of the record before, which is found
-/// without a look at the rest.
+/// The topics that a producer writes to. The previous record's topic is checked first, because it usually matches.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     recent: Option<Route>,

@@ -1,7 +1,7 @@
-//! The task that sends: connects to leaders, drains the queues, judges the answers.
+//! The sender task: it connects to leaders, drains the queues and handles the responses.
 //!
-//! One task owns all of it; what takes time (connecting, asking for metadata or an identity, waiting
-//! for an answer) runs beside it and comes back as an [`Event`].
+//! One task owns the state. Slow work (connecting, requesting metadata or a producer id, waiting for a response) runs
+//! in the background and reports an [`Event`].
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ mod verdict;
 use expiry::Obstacles;
 use identity::Identification;
 
-/// What came back.
+/// The result of background work.
 enum Event {
     Connected(NodeId, Result<Connection, ClientError>),
     Answered {
@@ -39,7 +39,7 @@ enum Event {
         topic_ids: HashMap<Arc<str>, TopicId>,
         answer: Result<ProduceResponse, ClientError>,
     },
-    /// Batches have left that nobody answers, or could not.
+    /// Batches with `acks=0` were written to the connection, or that failed.
     Left(NodeId, Vec<Batch>, Result<(), ClientError>),
     /// A metadata refresh ended, with an error for each topic that it did not find.
     Refreshed(HashMap<Arc<str>, ClientError>),
@@ -97,7 +97,7 @@ impl Sender {
         }
     }
 
-    /// Runs until the producer is closed and everything is done with.
+    /// Runs until the producer is closed and all batches are finished.
     pub(super) async fn run(mut self) {
         loop {
             let now = self.now();
@@ -124,7 +124,7 @@ impl Sender {
         accumulator.closed && accumulator.is_idle()
     }
 
-    /// Nobody answers what is sent with acks none: the answer to something behind it tells that it arrived.
+    /// With `acks=0`, only the response to a later request proves that the broker has read the batches.
     async fn see_off(&self) {
         if self.config.acks != Acks::None {
             return;
@@ -137,7 +137,7 @@ impl Sender {
         self.client.clock().monotonic()
     }
 
-    /// Sends what can be sent; returns when to look again.
+    /// Sends the batches that are ready. Returns when to run again.
     fn step(&mut self, now: Duration) -> Option<Duration> {
         self.drop_aborted();
         self.expire(now);
@@ -171,7 +171,7 @@ impl Sender {
         }
     }
 
-    /// What waits to be sent in a transaction that can only be aborted is not worth it.
+    /// Fails the queued batches of a transaction that can only be aborted.
     fn drop_aborted(&self) {
         let mut accumulator = self.shared.lock();
         let transaction = accumulator.transaction.as_ref();
@@ -180,7 +180,7 @@ impl Sender {
         }
     }
 
-    /// A batch ends without success.
+    /// Fails a batch.
     fn give_up(&mut self, batch: Batch, error: ClientError) {
         if batch.stamp.is_some() {
             self.leave_identity();
@@ -210,7 +210,7 @@ impl Sender {
                     Target::Busy
                 };
             }
-            // Its session is over soon: what is under way there comes first.
+            // Its SASL session is about to expire. The requests in flight finish before a new connection is opened.
             Some(connection) if !connection.has_ended() && node.in_flight > 0 => {
                 return Target::Busy;
             }
@@ -225,7 +225,8 @@ impl Sender {
         let Some(address) = cluster.address(id).cloned() else {
             return Target::Unknown;
         };
-        // The closed one stays until then: batches of this round may be meant for it, and fail with it.
+        // The closed connection stays until it is replaced: batches of this round may be meant for it, and fail with
+        // it.
         node.connecting = true;
         let has_ended = node.connection.as_ref().is_some_and(Connection::has_ended);
         let (pool, events) = (Arc::clone(&self.pool), self.events_in.clone());
@@ -233,7 +234,7 @@ impl Sender {
             let _ = events.send(Event::Connected(id, pool.get(&address).await));
         });
         if has_ended && self.config.acks == Acks::None {
-            // By that a broker says that it did not take something: it may lead it no more.
+            // With `acks=0`, a broker reports an error by disconnecting, so it may no longer be the leader.
             self.forget_leads_of(id);
         }
         Target::Busy

@@ -1,5 +1,4 @@
-//! Transactions: records of many partitions, and the offsets of a group with them, which are seen all at
-//! once or never.
+//! Transactions: records in many partitions and a group's offsets, which become visible atomically.
 //!
 //! ```text
 //!            begin            commit, abort
@@ -8,9 +7,8 @@
 //!   `-------------------- Renewing <-------------'
 //! ```
 //!
-//! A step that fails or is dropped half-way is taken again by the next `begin`, which so brings the last
-//! transaction to the end it was meant to have. Whatever goes wrong in a transaction, looked at or not,
-//! leaves nothing but to abort it.
+//! The next `begin` repeats a step that failed or was cancelled, and so gives the previous transaction its intended
+//! outcome. After any error, even one that the caller ignores, a transaction can only be aborted.
 //!
 //! Source: KIP-98, KIP-360, KIP-447, KIP-890;
 //! `org.apache.kafka.clients.producer.internals.TransactionManager`.
@@ -57,13 +55,13 @@ impl TransactionalConfig {
     }
 }
 
-/// How far the last transaction has come.
+/// The state of the last transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// To its end, or there was none.
+    /// It has ended, or there was none.
     Over,
     Open,
-    /// Its end was asked for.
+    /// Its commit or abort was requested.
     Ending {
         commit: bool,
     },
@@ -100,7 +98,7 @@ pub struct TransactionalProducer {
     timeout: Duration,
     identity: Identity,
     stage: Stage,
-    /// Why the last transaction was aborted that was to be committed; until somebody was told.
+    /// Why the last commit became an abort. It is kept until it is returned to the caller.
     aborted: Option<ClientError>,
     /// Why there is no further transaction.
     fenced: Option<ClientError>,
@@ -168,14 +166,14 @@ impl TransactionalProducer {
         settled
     }
 
-    /// Takes the last transaction from wherever it is to its end.
+    /// Drives the last transaction from its current state to its end.
     async fn go_on(&mut self) -> Result<(), ClientError> {
         loop {
             match self.stage {
                 Stage::Over => return self.aborted.take().map_or(Ok(()), Err),
                 Stage::Open => {
                     self.fail(&ClientError::TransactionAborted { cause: None });
-                    // What is under way has arrived then, or never will.
+                    // After the flush, each batch in flight has arrived or never will.
                     self.producer.flush().await;
                     self.stage = Stage::Ending { commit: false };
                 }
@@ -196,8 +194,8 @@ impl TransactionalProducer {
         }
     }
 
-    /// Has the coordinator end what it has begun. Of what it has not, it must not hear: while it is at the
-    /// end of the last transaction, it would take the producer for one that is shut out.
+    /// Ends the transaction at the coordinator, if it may have begun there. Otherwise EndTxn must not be sent: a
+    /// coordinator that is still ending the previous transaction would report the producer as fenced.
     async fn end(&mut self, commit: bool) -> Result<(), ClientError> {
         let is_begun = self.ongoing(|transaction| transaction.is_begun);
         let keeps_epoch = self.identity.transactions == Some(TransactionVersion::Classic);
@@ -205,7 +203,7 @@ impl TransactionalProducer {
         if is_begun {
             match requests::end(&mut self.coordinator, self.identity, commit).await {
                 Ok(next) => self.identify(next),
-                // After a week without a transaction. Whoever is still the last one gets the id back.
+                // The transactional id expired, after a week without a transaction. Its latest producer gets it back.
                 Err(error)
                     if !commit && error.code() == Some(ErrorCode::InvalidProducerIdMapping) =>
                 {
@@ -232,7 +230,7 @@ impl TransactionalProducer {
         }
     }
 
-    /// Looks at the open transaction, or changes it.
+    /// Reads or changes the open transaction.
     fn ongoing<T>(&self, look: impl FnOnce(&mut Ongoing) -> T) -> T {
         let mut accumulator = self.producer.shared.lock();
         let transaction = accumulator.transaction.as_mut();
@@ -295,7 +293,7 @@ impl TransactionalProducer {
     }
 }
 
-/// Without another word the transaction can only be aborted.
+/// Fails the transaction when it is dropped, because a cancelled call has an unknown outcome.
 struct Doubt<'a>(&'a TransactionalProducer);
 
 impl Drop for Doubt<'_> {
@@ -406,7 +404,7 @@ impl Transaction<'_> {
         let settled = owner.settle().await;
         match refusal {
             None => settled,
-            // What the abort lacks yet, the next `begin` does.
+            // If the abort is incomplete, the next `begin` completes it.
             Some(refusal) => Err(owner.fenced.clone().unwrap_or(refusal)),
         }
     }

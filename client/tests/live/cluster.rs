@@ -29,7 +29,7 @@ async fn topic(client: &Client, partitions: i32) -> String {
     for (_, result) in results {
         result.unwrap();
     }
-    // Kafka says that a topic is there before its brokers know.
+    // Kafka confirms a topic's creation before its brokers know the topic.
     settled(client, &name).await;
     name
 }
@@ -166,7 +166,7 @@ async fn a_group_shares_its_topic_and_goes_on_where_it_was() {
     let mut other = member();
     let sizes = [AtomicUsize::new(4), AtomicUsize::new(0)];
     let shared = async {
-        // Each by itself: who joins waits for the other.
+        // They poll concurrently, because a joining member waits for the other.
         tokio::join!(share(&mut one, &sizes, 0), share(&mut other, &sizes, 1));
     };
     tokio::time::timeout(SOON, shared).await.unwrap();

@@ -70,7 +70,7 @@ async fn scram_wants_the_right_password() {
     only_with(sasl(name, password), sasl(name, "wrong")).await;
 }
 
-/// A token that nobody has signed, as brokers take it when they are told to trust everybody.
+/// An unsigned token, which brokers with the unsecured validator accept.
 fn token(seconds: i64) -> Sasl {
     let now = SystemClock::new().now_ms() / 1000;
     let head = BASE64_URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#);

@@ -18,7 +18,7 @@ const AUTHORITY: &[u8] = include_bytes!("authority.pem");
 const CERTIFICATE: &[u8] = include_bytes!("broker.pem");
 const KEY: &[u8] = include_bytes!("broker.key");
 
-/// What a client says to prove who it is, and what it hears.
+/// The client's expected SASL messages, each with the broker's response.
 type Script = Vec<(&'static str, SaslAuthenticateResponse)>;
 
 fn hears(text: &'static str) -> SaslAuthenticateResponse {
@@ -78,7 +78,7 @@ async fn authenticate(sasl: Sasl, script: Script) -> Result<Connection, ClientEr
 }
 
 #[tokio::test]
-async fn a_client_shows_who_it_is_before_anything_else() {
+async fn a_client_authenticates_before_other_requests() {
     let tokens = || async { Ok::<_, std::io::Error>("t0ken".to_owned()) };
     for (sasl, said) in [
         (Sasl::plain("alice", "secret"), "\0alice\0secret"),
@@ -91,7 +91,7 @@ async fn a_client_shows_who_it_is_before_anything_else() {
 }
 
 #[tokio::test]
-async fn who_is_refused_hears_why_and_does_not_try_again() {
+async fn a_rejected_login_reports_the_reason_and_is_not_retried() {
     let refusal = SaslAuthenticateResponse {
         error_code: ErrorCode::SaslAuthenticationFailed.code(),
         error_message: Some("no such user".to_owned()),
@@ -117,14 +117,14 @@ async fn who_is_refused_hears_why_and_does_not_try_again() {
 }
 
 #[tokio::test]
-async fn a_connection_gives_way_before_the_broker_ends_it() {
+async fn a_connection_counts_as_closed_before_its_session_expires() {
     let brief = SaslAuthenticateResponse { session_lifetime_ms: 10, ..Default::default() };
     let script = vec![("\0a\0b", brief)];
     let connection = authenticate(Sasl::plain("a", "b"), script).await.unwrap();
     while !connection.is_closed() {
         tokio::task::yield_now().await;
     }
-    // What was under way is answered all the same.
+    // The connection still serves the callers that already hold it.
     connection.call(&MetadataRequest::default()).await.unwrap();
 }
 

@@ -9,9 +9,9 @@ use odeon_model::{PartitionId, TopicPartition};
 
 use super::{Assignment, Subscriber};
 
-/// Shares the partitions evenly among the members that want them. Each keeps what it has, up to its share. What
-/// moves is given to nobody until its member has let go of it; then the group shares once more. `partitions` has
-/// their numbers by topic; topics that do not exist are left out.
+/// Assigns the partitions evenly to their subscribers. Each member keeps its partitions, up to its quota. A partition
+/// that moves stays unassigned until its owner has revoked it, and the group then rebalances again. `partitions` has
+/// the count for each topic that exists.
 pub(in crate::consumer) fn assign_cooperatively(
     subscribers: &[Subscriber],
     partitions: &BTreeMap<String, u32>,
@@ -69,7 +69,7 @@ impl<'a> Table<'a> {
         self.loads[member] += usize::from(share.insert(partition));
     }
 
-    /// Gives each member what it has. Of two that claim a partition, the one that was heard of later has it.
+    /// Gives each member the partitions that it owns. If two claim a partition, the later generation wins.
     fn keep(&mut self) {
         let mut keepers: BTreeMap<(TopicIndex, PartitionId), MemberIndex> = BTreeMap::new();
         for (index, topic) in self.topics.iter().enumerate() {
@@ -94,7 +94,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Gives what nobody has to those that have least.
+    /// Gives the unowned partitions to the members that have the fewest.
     fn give_the_rest(&mut self) {
         for topic in 0..self.topics.len() {
             for partition in std::mem::take(&mut self.topics[topic].partitions) {

@@ -1,4 +1,4 @@
-//! Whether a member's user still asks for records. One that does not keeps its partitions from others.
+//! The poll deadline (`max.poll.interval.ms`). A member that stops polling would keep its partitions from the others.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Attention {
         Attending(self.clone())
     }
 
-    /// Whether nobody has polled for longer than `limit`.
+    /// Whether the last poll ended more than `limit` ago.
     pub(super) fn is_lost(&self, limit: Duration) -> bool {
         let left_at = *self.left_at();
         left_at.is_some_and(|left_at| self.clock.monotonic().saturating_sub(left_at) > limit)

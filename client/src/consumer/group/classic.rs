@@ -1,7 +1,7 @@
 //! A member under the classic protocol: join, sync, heartbeat, leave.
 //!
-//! One that shares cooperatively reads on while it joins, and joins once more when it has let go of what others
-//! are to have; any other lets go of everything first.
+//! A cooperative member keeps consuming while it joins, and rejoins after it has revoked the partitions that move. An
+//! eager member revokes all partitions first.
 //!
 //! Sources: `org.apache.kafka.clients.consumer.internals.AbstractCoordinator`; KIP-429.
 
@@ -29,10 +29,10 @@ pub(super) use heartbeats::leave;
 use heartbeats::{Word, beat};
 use sharing::{Shared, share, watch_topics};
 
-/// Takes part until it is dropped, or nothing but the user can help.
+/// Runs the membership until the future is dropped or a permanent error occurs.
 pub(super) async fn take_part(mut seat: Seat) {
     let client = seat.coordinator.client.clone();
-    // Joining takes as long as the others need, which shall hold up no commit.
+    // A join blocks its connection until the other members have joined, and must not delay commits.
     seat.coordinator = seat.coordinator.with_own_connection();
     let mut member = Member::new(seat);
     loop {
@@ -62,11 +62,11 @@ pub(super) async fn take_part(mut seat: Seat) {
 #[derive(Debug)]
 struct Member {
     seat: Seat,
-    /// What the consumer is told.
+    /// The state that is published to the consumer.
     standing: Standing,
     word: watch::Sender<Word>,
     heartbeats: Option<TaskGuard<()>>,
-    /// Of the group's leader: looks whether there is more to share.
+    /// On the group's leader, the task that watches the topics' partition counts.
     watching: Option<TaskGuard<()>>,
 }
 
@@ -95,7 +95,7 @@ impl Member {
         self.publish();
     }
 
-    /// What the consumer reads, or may be about to read: nobody else is to have that yet.
+    /// The partitions that the consumer reads or may be about to read. No other member may get them yet.
     fn claimed(&self) -> BTreeSet<TopicPartition> {
         let share = &self.standing.share;
         let held = self.seat.held.borrow();
@@ -104,8 +104,8 @@ impl Member {
         all.cloned().collect()
     }
 
-    /// Joins the group and tells the consumer what to read. Takes as long as the rebalance does. Returns what
-    /// this member claimed.
+    /// Joins the group and publishes the assignment, which takes as long as the rebalance. Returns the partitions
+    /// that this member claimed.
     async fn join(&mut self) -> Result<BTreeSet<TopicPartition>, ClientError> {
         loop {
             self.seat.regain_attention().await;
@@ -152,7 +152,7 @@ impl Member {
         claimed: &BTreeSet<TopicPartition>,
     ) -> Result<JoinGroupResponse, ClientError> {
         (self.heartbeats, self.watching) = (None, None);
-        // A new one: the last heartbeat may still have something to say.
+        // A new channel, because the previous heartbeat task may still publish a result.
         self.word = watch::Sender::new(Word::Good);
         let (config, member_id) = (&self.seat.config, &self.standing.member_id);
         let (name, generation) = match self.is_cooperative() {
@@ -174,7 +174,7 @@ impl Member {
             }],
             ..Default::default()
         };
-        // The answer comes when all members have joined.
+        // The coordinator responds when all members have joined.
         let timeout = patience(config);
         self.seat
             .coordinator
@@ -182,8 +182,7 @@ impl Member {
             .await
     }
 
-    /// Tells the members what they read, if this is the leader, and learns what this one reads;
-    /// nothing when it has to join once more.
+    /// Sends the group's assignments if this member leads, and returns its own. `None` means that it must rejoin.
     async fn sync(
         &mut self,
         member: &Committer,
@@ -198,7 +197,7 @@ impl Member {
             false => (Vec::new(), Shared::new()),
         };
         if skips_assignment {
-            // A static leader is back. The group goes on as it was, but is to hear of new partitions.
+            // A static leader has returned. The assignment stays, but the leader must still watch for new partitions.
             assignments.clear();
         }
         let config = &self.seat.config;
@@ -239,8 +238,8 @@ impl Member {
         }
     }
 
-    /// Waits for a reason to join again: the heartbeats', or that the consumer has let go of some of what was
-    /// `claimed`, which others are to have.
+    /// Waits for a reason to rejoin: a heartbeat's result, or that the consumer has revoked the `claimed` partitions
+    /// that move to other members.
     async fn stay(&mut self, claimed: &BTreeSet<TopicPartition>) -> Word {
         let share = &self.standing.share;
         let keeps =
@@ -262,7 +261,7 @@ impl Member {
         *self.word.borrow()
     }
 
-    /// Has the consumer let go of everything; whether it does before the group has given it up.
+    /// Makes the consumer revoke all partitions. Returns `false` if the membership is lost first.
     async fn lets_go(&mut self) -> bool {
         self.standing.share.partitions = None;
         self.publish();
@@ -275,7 +274,7 @@ impl Member {
     }
 }
 
-/// How long the group may take to answer: until the last member has come, or is given up.
+/// The timeout of JoinGroup and SyncGroup, which wait until the last member has joined or is removed.
 fn patience(config: &GroupConfig) -> Duration {
     let more = Duration::from_secs(5);
     config.rebalance_timeout.saturating_add(more)

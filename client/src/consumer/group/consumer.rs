@@ -1,4 +1,4 @@
-//! A member under the consumer protocol: the coordinator shares, the member follows.
+//! A member under the consumer protocol, in which the coordinator computes the assignment.
 //!
 //! Source: KIP-848; `org.apache.kafka.clients.consumer.internals.AbstractMembershipManager`.
 
@@ -18,7 +18,7 @@ mod heartbeat;
 
 use heartbeat::Member;
 
-/// Beats until it is dropped, or nothing but the user can help.
+/// Sends heartbeats until the future is dropped or a permanent error occurs.
 pub(super) async fn take_part(mut seat: Seat) {
     let client = seat.coordinator.client.clone();
     let clock = SharedClock::clone(client.clock());

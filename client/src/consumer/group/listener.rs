@@ -1,4 +1,4 @@
-//! Who is told what a group takes from a consumer, and what it gives to it.
+//! Listeners that are notified when a consumer's partitions are assigned, revoked or lost.
 
 use std::fmt;
 use std::sync::Arc;
@@ -116,7 +116,7 @@ impl RebalanceListener {
         })
     }
 
-    /// Waits for the answer.
+    /// Notifies the listener, and waits for its reply.
     pub(in crate::consumer) async fn tell(
         &self,
         group: &str,

@@ -1,4 +1,4 @@
-//! What a member's task and its consumer tell each other.
+//! The state that the membership task and its consumer share.
 
 use std::collections::BTreeSet;
 
@@ -9,28 +9,28 @@ use super::{Attention, GroupConfig};
 use crate::ClientError;
 use crate::coordinator::Coordinator;
 
-/// What a member is to read, or reads.
+/// A member's target assignment, or the assignment that it has applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Share {
-    /// Grows when the member begins anew: what it has read until then is others'.
+    /// Increases when the member rejoins as a new one, which means that it has lost its previous partitions.
     pub(crate) life: u32,
-    /// `None` while the member waits for the group's word.
+    /// `None` while the member waits for an assignment.
     pub(crate) partitions: Option<BTreeSet<TopicPartition>>,
 }
 
-/// Where a member stands in its group.
+/// A member's state in its group.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Standing {
     pub(super) share: Share,
     pub(super) member_id: String,
     /// Its epoch, or under the classic protocol the group's generation; 0 until it is a member.
     pub(super) epoch: i32,
-    /// Why it is no member, if nothing but its user can help.
+    /// The permanent error that ended the membership.
     pub(super) failure: Option<ClientError>,
 }
 
 impl Standing {
-    /// Joins as if for the first time.
+    /// Resets the state, to join as a new member.
     pub(super) fn begin_anew(&mut self) {
         *self = Self {
             share: Share { life: self.share.life + 1, partitions: None },
@@ -39,25 +39,25 @@ impl Standing {
         };
     }
 
-    /// Whether the consumer reads what it is to read.
+    /// Whether the consumer has applied the target assignment.
     pub(super) fn agrees_with(&self, held: &Share) -> bool {
         self.failure.is_none() && self.share == *held
     }
 }
 
-/// What a member's task works with.
+/// The context of the membership task.
 #[derive(Debug, Clone)]
 pub(super) struct Seat {
     pub(super) coordinator: Coordinator,
     pub(super) config: GroupConfig,
     pub(super) standing: watch::Sender<Standing>,
-    /// What the consumer reads.
+    /// The assignment that the consumer has applied.
     pub(super) held: watch::Receiver<Share>,
     pub(super) attention: Attention,
 }
 
 impl Seat {
-    /// Whether nobody has polled for so long that others are to get the partitions.
+    /// Whether the poll deadline has passed, so that the partitions must be reassigned.
     pub(super) fn has_lost_attention(&self) -> bool {
         let is_lost = self.attention.is_lost(self.config.rebalance_timeout);
         if is_lost {
@@ -70,7 +70,7 @@ impl Seat {
         is_lost
     }
 
-    /// Waits until somebody polls.
+    /// Waits until the application polls again.
     pub(super) async fn regain_attention(&self) {
         let clock = SharedClock::clone(self.coordinator.client.clock());
         while self.attention.is_lost(self.config.rebalance_timeout) {

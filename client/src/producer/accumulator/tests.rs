@@ -173,7 +173,7 @@ fn batches_that_failed_go_again_in_order_and_one_at_a_time() {
 }
 
 #[test]
-fn a_new_identity_counts_anew() {
+fn a_new_identity_restarts_the_sequence_numbers() {
     let mut accumulator = in_a_hurry();
     add(&mut accumulator, 0, 10, ms(0));
     let lost = send(&mut accumulator, ms(0), ME).remove(0).1;
@@ -236,7 +236,7 @@ fn nothing_overtakes_a_batch_that_goes_under_an_older_identity() {
 }
 
 #[test]
-fn nothing_is_sent_behind_a_producers_first_batch_until_it_is_written() {
+fn later_batches_wait_until_a_producers_first_batch_is_written() {
     let mut accumulator = in_a_hurry();
     add(&mut accumulator, 0, 300, ms(0));
     add(&mut accumulator, 0, 300, ms(0));
@@ -291,7 +291,7 @@ fn no_more_than_four_batches_are_written_after_one_that_may_be_retried() {
 }
 
 #[test]
-fn a_request_holds_no_more_than_its_limit_and_nobody_is_left_behind() {
+fn a_request_stays_within_its_limit_and_no_partition_starves() {
     let mut accumulator = Accumulator::default();
     for index in 0..10 {
         add(&mut accumulator, index, 250, ms(0));
@@ -346,7 +346,7 @@ fn split(accumulator: &mut Accumulator, mut batch: Batch) {
 }
 
 #[test]
-fn a_batch_that_was_too_large_goes_again_in_parts_before_what_is_behind() {
+fn an_oversized_batch_is_resent_in_parts_before_later_batches() {
     let mut accumulator = acquainted();
     let deliveries = fill(&mut accumulator, 8);
     let (_, whole) = send(&mut accumulator, ms(0), ME).remove(0);

@@ -1,4 +1,4 @@
-//! In whose name batches leave: nobody's, that of an idempotent producer, or that of a transaction.
+//! The producer id and epoch of outgoing batches: none, an idempotent producer's, or a transaction's.
 
 use std::time::Duration;
 
@@ -9,25 +9,25 @@ use crate::error::check;
 use crate::producer::batch::Identity;
 use crate::{Client, ClientError};
 
-/// Under which identity batches go out.
+/// The source and state of the producer id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Identification {
-    /// None is needed.
+    /// Idempotence is off.
     Unused,
-    /// That of the open transaction.
+    /// The open transaction provides it.
     OfTransaction,
-    /// One is to be asked for, at this time.
+    /// It must be requested at this time.
     Wanted(Duration),
-    /// It was asked for.
+    /// InitProducerId is in flight.
     Asked,
-    /// This one.
+    /// It is in use.
     Have(Identity),
-    /// This one no more, once nothing is in flight.
+    /// It is replaced once nothing is in flight.
     Leaving,
 }
 
 impl Sender {
-    /// The identity for what leaves now; none at all while nothing may.
+    /// The identity for the next batches. The outer `None` means that nothing may be sent now.
     pub(super) fn identity(&self) -> Option<Option<Identity>> {
         match self.identification {
             Identification::Unused => Some(None),
@@ -48,15 +48,15 @@ impl Sender {
         }
     }
 
-    /// The broker may have seen sequence numbers that are not used again, or waits for them: those
-    /// behind need new ones. In a transaction they have them once it is aborted.
+    /// Abandons the producer id. The broker may have seen sequence numbers that are not sent again, or may wait for
+    /// them, so later batches need new ones. A transaction gets them when it is aborted.
     pub(super) fn leave_identity(&mut self) {
         if let Identification::Have(_) = self.identification {
             self.identification = Identification::Leaving;
         }
     }
 
-    /// Asks for an identity if one is wanted; returns when to do so, if that is not now.
+    /// Requests a producer id if one is needed. Returns when to do so, if that is later.
     pub(super) fn care_for_identity(&mut self, now: Duration) -> Option<Duration> {
         if self.identification == Identification::Leaving {
             let mut accumulator = self.shared.lock();
@@ -91,7 +91,7 @@ impl Sender {
                 let client_id = &self.client.config().client_id;
                 tracing::debug!(%error, client_id, "producer failed to get a producer id");
                 self.shared.lock().last_error = Some(error.to_string());
-                // A broker that cannot be reached, or a token that cannot be had, may be there soon.
+                // An unreachable broker or an unavailable token may be temporary.
                 if !error.is_retriable() && error.code().is_some() {
                     self.shared.lock().give_up_queued(&error);
                 }

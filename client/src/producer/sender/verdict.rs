@@ -25,7 +25,7 @@ impl Sender {
     ) {
         for batch in batches {
             let verdict = verdicts.of(&batch, topic_ids);
-            // Where the last transaction still stands in the way, nothing of this one is begun.
+            // While the previous transaction is still ending, a batch cannot have begun this one.
             if verdict.as_ref().is_none_or(|verdict| !verdict.is_early()) {
                 self.begin_transaction();
             }
@@ -48,7 +48,7 @@ impl Sender {
 
     fn judge_one(&mut self, mut batch: Batch, verdict: Verdict) {
         let code = verdict.code;
-        // A double means that an earlier attempt was written, and only its answer was lost.
+        // A duplicate means that an earlier attempt was written, and only its response was lost.
         if code.is_none() || code == ErrorCode::DuplicateSequenceNumber {
             let base_offset = if code.is_none() { verdict.base_offset } else { -1 };
             let written = BatchWritten::at(base_offset, verdict.append_time_ms);
@@ -83,7 +83,7 @@ impl Sender {
                 if batch.may_be_stored || self.identification == Identification::OfTransaction {
                     return self.give_up(batch, error);
                 }
-                // Unless it was an older one's.
+                // An error for an earlier producer id says nothing about the current one.
                 if self.identification == Identification::Have(stamp.identity) {
                     self.leave_identity();
                 }
@@ -112,7 +112,7 @@ impl Sender {
         }
     }
 
-    /// Puts a batch back to its place, to be sent again after a pause.
+    /// Returns a batch to its position in the queue, for a retry after a backoff.
     pub(super) fn try_again(&mut self, mut batch: Batch, error: ClientError) {
         if !error.is_retriable() && error.code().is_none() {
             return self.give_up(batch, error);

@@ -1,4 +1,4 @@
-//! The open transaction, as its producer and the task that sends know it. Pure.
+//! The state of the open transaction, which the producer shares with the sender task. Pure.
 
 use std::collections::HashSet;
 
@@ -13,7 +13,7 @@ pub(in crate::producer) struct Ongoing {
     pub(in crate::producer) identity: Identity,
     /// The partitions that the producer has added itself.
     pub(super) added: HashSet<TopicPartition>,
-    /// Something may have made its coordinator begin it, who then has to end it.
+    /// Whether the coordinator may have begun the transaction, and so must end it.
     pub(in crate::producer) is_begun: bool,
     /// Why it can only be aborted.
     failure: Option<ClientError>,
@@ -31,7 +31,7 @@ impl Ongoing {
         }
     }
 
-    /// What everything is refused with once it has failed.
+    /// The error of every further operation, once the transaction has failed.
     pub(in crate::producer) fn refusal(&self) -> Option<ClientError> {
         self.failure.clone()
     }
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_failure_is_the_one_that_everybody_hears_of() {
+    fn the_first_failure_is_the_one_reported() {
         let mut transaction = open(TransactionVersion::EpochBump);
         assert!(transaction.refusal().is_none());
         transaction.fail(&ClientError::refused("write", 10, None));

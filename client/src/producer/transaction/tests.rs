@@ -1,4 +1,4 @@
-//! A producer against a broker of a few lines, which says what it was asked.
+//! Tests a transactional producer against a mock broker that reports its requests.
 
 use std::any::Any;
 
@@ -24,8 +24,8 @@ use crate::{ClientConfig, Session, Transport, TypedRequest};
 const HOST: &str = "broker";
 const PORT: u16 = 9092;
 
-/// Has topic `t`, and is always still at the end of a producer's last transaction. Says which APIs it was
-/// asked, and the sequence numbers of batches.
+/// Has topic `t`, and is always still ending the producer's previous transaction. Reports each request's API and the
+/// sequence numbers of batches.
 #[derive(Debug, Clone)]
 struct Broker(mpsc::UnboundedSender<(ApiKey, Option<i32>)>);
 

@@ -27,8 +27,7 @@ fn sizes(assignment: &Assignment) -> Vec<usize> {
     assignment.values().map(Vec::len).collect()
 }
 
-/// Shares once, and has the members follow. Returns whether one of them had to let go of something: then the
-/// group shares again.
+/// Runs one rebalance. Returns whether a member had to revoke a partition, which needs another rebalance.
 fn share(members: &mut [Subscriber], topics: &BTreeMap<String, u32>, generation: i32) -> bool {
     let assignment = assign_cooperatively(members, topics);
     let mut has_let_go = false;
@@ -42,7 +41,7 @@ fn share(members: &mut [Subscriber], topics: &BTreeMap<String, u32>, generation:
 }
 
 #[test]
-fn a_new_member_gets_its_share_once_others_have_let_go_of_it() {
+fn a_new_member_gets_partitions_after_others_revoke_them() {
     let mut members = members(2);
     let topics = topics(&[4]);
     assert!(!share(&mut members[..1], &topics, 1));
@@ -80,7 +79,7 @@ fn what_one_reads_is_not_given_to_another_that_claims_it_from_long_ago() {
 }
 
 #[test]
-fn what_is_not_there_or_not_wanted_any_more_is_nobodys() {
+fn missing_and_unsubscribed_partitions_are_not_assigned() {
     let mut members = members(1);
     let owned = [("t0", 7), ("t1", 0), ("gone", 0)];
     let owned = owned.map(|(topic, partition)| TopicPartition::new(topic, partition));
@@ -90,10 +89,10 @@ fn what_is_not_there_or_not_wanted_any_more_is_nobodys() {
 }
 
 proptest! {
-    /// Members with wishes of their own come and go. In between the group shares until nobody has to let go
-    /// of anything.
+    /// Members with different subscriptions join and leave. After each change, the group rebalances until it is
+    /// stable.
     #[test]
-    fn everything_wanted_is_read_by_one_and_evenly(
+    fn subscribed_partitions_are_assigned_once_and_evenly(
         counts in vec(0..7_u32, 1..4),
         rounds in vec(vec(btree_set(0..3_usize, 0..3), 1..6), 1..5),
     ) {
@@ -139,13 +138,13 @@ fn check(
         let read: usize = members.iter().map(has).sum();
         let wanted = if wanting.is_empty() { 0 } else { *count as usize };
         prop_assert_eq!(read, wanted);
-        // Nobody could take one of it from another and both be more alike.
+        // Moving one of its partitions would not improve the balance.
         let least = wanting.iter().map(|one| one.owned.len()).min();
         for one in wanting.iter().filter(|one| has(one) > 0) {
             prop_assert!(one.owned.len() <= least.unwrap_or_default() + 1, "{members:?}");
         }
     }
-    // Whoever has less than before has as much as others at least: nothing moved without need.
+    // A member that lost partitions has at least as many as others, so nothing moved needlessly.
     let is_alike = members.windows(2).all(|two| two[0].topics == two[1].topics);
     let least = members.iter().map(|one| one.owned.len()).min().unwrap_or(0);
     for (member, before) in members.iter().zip(before).filter(|_| is_alike) {

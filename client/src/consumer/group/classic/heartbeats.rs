@@ -12,18 +12,18 @@ use crate::consumer::group::standing::Seat;
 use crate::coordinator::Coordinator;
 use crate::error::check;
 
-/// What the heartbeats found out.
+/// The membership's status according to the heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Word {
     Good,
     /// The group is rebalancing, or has to: join again.
     Rejoin,
-    /// What the member had is others': join as if for the first time.
+    /// The member has lost its partitions, and must join as a new member.
     Lost,
 }
 
 impl Word {
-    /// Has a member in good standing join again; whether that is news.
+    /// Asks a stable member to rejoin. Returns whether the status changed.
     pub(super) fn rejoin(&mut self) -> bool {
         let is_news = *self == Self::Good;
         if is_news {
@@ -33,7 +33,7 @@ impl Word {
     }
 }
 
-/// Beats until it is dropped or the member is lost.
+/// Sends heartbeats until the future is dropped or the membership is lost.
 pub(super) async fn beat(mut seat: Seat, member: Committer, word: watch::Sender<Word>) {
     let client = seat.coordinator.client.clone();
     let clock = SharedClock::clone(client.clock());
@@ -78,7 +78,7 @@ pub(super) async fn beat(mut seat: Seat, member: Committer, word: watch::Sender<
     }
 }
 
-/// A static member stays: its place is kept for its next life.
+/// Leaves the group. A static member does not, so that it keeps its assignment across a restart.
 pub(in crate::consumer::group) async fn leave(
     coordinator: &mut Coordinator,
     config: &GroupConfig,

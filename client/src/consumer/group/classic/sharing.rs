@@ -1,5 +1,5 @@
-//! What the leader of a classic group does for all: it shares the partitions, and looks whether there are
-//! others by now. Nobody else tells the group.
+//! The duties of a classic group's leader: it assigns the partitions, and watches for new ones, which the coordinator
+//! does not do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,15 +15,15 @@ use crate::consumer::assignor::{
 use crate::retry::Deadline;
 use crate::{Client, ClientError, Cluster};
 
-/// The topics of a group with the number of their partitions, 0 for those that are not there.
+/// The partition count of each subscribed topic, or 0 if the topic does not exist.
 pub(super) type Shared = BTreeMap<String, u32>;
 
 /// How long a rebalance waits for topics that may have been created a moment ago.
 const NEW_TOPIC: Duration = Duration::from_millis(500);
-/// The pause between two looks while a topic is missing.
+/// The interval of metadata refreshes while a topic is missing.
 const MISSING_PAUSE: Duration = Duration::from_secs(5);
 
-/// Shares the partitions among the members that joined.
+/// Assigns the partitions to the members that joined.
 pub(super) async fn share(
     client: &Client,
     group: &str,
@@ -54,7 +54,7 @@ pub(super) async fn share(
     Ok((assignments, partitions))
 }
 
-/// Asks how many partitions there are. All members wait for it.
+/// Looks up the partition counts. All members wait meanwhile.
 async fn count(client: &Client, group: &str, names: &[&str]) -> Result<Shared, ClientError> {
     let deadline = Deadline::after(client.clock(), NEW_TOPIC);
     let mut backoff = client.backoff();
@@ -89,7 +89,7 @@ fn counted(cluster: &Cluster, names: &[&str]) -> Shared {
     names.iter().map(count).collect()
 }
 
-/// Has the group rebalance once there is something else to share.
+/// Triggers a rebalance when a partition count changes.
 pub(super) async fn watch_topics(client: Client, shared: Shared, word: watch::Sender<Word>) {
     let names: Vec<&str> = shared.keys().map(String::as_str).collect();
     let is_complete = shared.values().all(|count| *count > 0);
@@ -99,7 +99,7 @@ pub(super) async fn watch_topics(client: Client, shared: Shared, word: watch::Se
     };
     let mut news = None;
     loop {
-        // A broker that has just started may know less than there is: news are looked at twice.
+        // A broker that has just started may have stale metadata, so a change must be seen twice.
         let pause = match &news {
             Some(_) => client.config().retry_backoff_max,
             None => usual,

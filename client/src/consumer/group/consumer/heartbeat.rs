@@ -1,4 +1,4 @@
-//! Where a member stands with its coordinator, and what the two say to each other. Pure.
+//! Builds a member's heartbeats and applies their responses. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -12,23 +12,23 @@ use crate::metadata::by_topic;
 use crate::retry::millis;
 use crate::{ClientError, Cluster};
 
-/// The epochs with which a member leaves: for good, or to be back under its instance id.
+/// The epochs with which a member leaves: permanently, or to return under its instance id.
 const LEAVING: i32 = -1;
 const LEAVING_FOR_NOW: i32 = -2;
 
-/// A member, as its coordinator has it.
+/// The coordinator's view of a member.
 #[derive(Debug)]
 pub(super) struct Member {
-    /// What the consumer hears: partitions by the names of their topics.
+    /// The state that is published to the consumer, with topics by name.
     pub(super) standing: Standing,
-    /// What it is to read, once that is known, as the protocol has it.
+    /// The target assignment once it is known, with topics by id.
     assigned: Option<BTreeMap<TopicId, BTreeSet<PartitionId>>>,
-    /// Of the topics' names.
+    /// The topic ids by name.
     ids: HashMap<Arc<str>, TopicId>,
 }
 
 impl Member {
-    /// One that is about to join.
+    /// Creates a member that has not joined yet.
     pub(super) fn new(standing: Standing) -> Self {
         Self { standing, assigned: None, ids: HashMap::new() }
     }
@@ -38,7 +38,7 @@ impl Member {
         self.assigned = None;
     }
 
-    /// The next heartbeat. It says everything each time: then one that was lost leaves no gap.
+    /// Builds the next heartbeat. Each has the full state, so that a lost one does no harm.
     pub(super) fn heartbeat(
         &self,
         config: &GroupConfig,
@@ -68,7 +68,7 @@ impl Member {
         }
     }
 
-    /// Takes an answer in.
+    /// Applies a heartbeat's response.
     pub(super) fn hear(&mut self, answer: ConsumerGroupHeartbeatResponse, group_id: &str) {
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None => {}
@@ -89,7 +89,7 @@ impl Member {
         }
     }
 
-    /// Has the consumer know what it is to read, as far as `cluster` has names for it.
+    /// Updates the consumer's target assignment with the topics whose names are known, from `cluster` or from before.
     pub(super) fn name_topics(&mut self, cluster: &Cluster) {
         if !self.unnamed().is_empty() {
             let topics = cluster.topics().into_iter();
@@ -107,7 +107,7 @@ impl Member {
         });
     }
 
-    /// Topics that it is to read and that have no name yet.
+    /// The assigned topics whose names are not known yet.
     pub(super) fn unnamed(&self) -> Vec<TopicId> {
         let known: HashSet<_> = self.ids.values().collect();
         let topics = self.assigned.iter().flat_map(BTreeMap::keys);
@@ -115,7 +115,7 @@ impl Member {
     }
 }
 
-/// The last word of a member.
+/// Builds the heartbeat with which a member leaves.
 pub(super) fn farewell(member_id: &str, config: &GroupConfig) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: config.group_id.clone(),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_follows_and_says_what_it_has() {
+    fn a_member_applies_its_assignment_and_reports_its_partitions() {
         let mut member = Member::new(Standing::default());
         member.begin_anew();
         let mut held = Share::default();
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_member_begins_anew_with_nothing() {
+    fn a_fenced_member_rejoins_without_partitions() {
         for code in [ErrorCode::FencedMemberEpoch, ErrorCode::UnknownMemberId] {
             let mut member = Member::new(Standing::default());
             hear(&mut member, answer(3, Some(&[0])));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_the_user_can_help_is_told() {
+    fn a_permanent_error_is_reported() {
         let mut member = Member::new(Standing::default());
         hear(&mut member, refusal(ErrorCode::UnsupportedAssignor));
         let error = member.standing.failure.clone().unwrap();
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_static_member_says_that_it_will_be_back() {
+    fn a_static_member_leaves_temporarily() {
         let mut config = config();
         assert_eq!(farewell("m", &config).member_epoch, LEAVING);
         config.instance_id = Some("i".to_owned());
