@@ -121,7 +121,10 @@ async fn a_connection_counts_as_closed_before_its_session_expires() {
     let brief = SaslAuthenticateResponse { session_lifetime_ms: 10, ..Default::default() };
     let script = vec![("\0a\0b", brief)];
     let connection = authenticate(Sasl::plain("a", "b"), script).await.unwrap();
+    let clock = options().clock;
+    let deadline = clock.monotonic() + Duration::from_secs(30);
     while !connection.is_closed() {
+        assert!(clock.monotonic() < deadline, "the connection outlived its session");
         tokio::task::yield_now().await;
     }
     // The connection still serves the callers that already hold it.
