@@ -70,7 +70,7 @@ pub struct NodeParts {
     pub limits: crate::limits::Limits,
     /// The operations that keep failing.
     pub stalls: Stalls,
-    /// How far the scrubber has come.
+    /// The scrubber's progress.
     pub scrub_progress: Watch<crate::storage::ScrubProgress>,
     /// The status of this node's Balancer, which is empty unless the node is the active controller.
     pub balancer: Arc<View<BalancerStatus>>,

@@ -1,4 +1,4 @@
-//! Subscriptions for the metrics of clients (KIP-714): who pushes what, and how often. Pure.
+//! Subscriptions to client metrics (KIP-714): which clients push which metrics, and how often. Pure.
 //!
 //! Kafka: `ClientMetricsConfigs`, `ClientMetricsInstanceMetadata`.
 
@@ -13,17 +13,17 @@ use regex::bytes::Regex;
 
 use crate::pattern;
 
-/// The entry of `metrics` that stands for all of them.
+/// The entry of `metrics` that selects all metrics.
 const ALL_METRICS: &str = "*";
-/// How often clients that no subscription means ask again.
+/// How often a client that matches no subscription requests its subscriptions again.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
 
-/// What is known of a client.
+/// The properties of a client that a subscription can match.
 #[derive(Debug, Clone, Copy)]
 pub struct ClientInstance<'a> {
-    /// The id that a broker gave to this life of the client.
+    /// The id that a broker assigned to this instance of the client.
     pub instance_id: Uuid,
-    /// The client's own name, may be empty.
+    /// The client's `client.id`, which may be empty.
     pub client_id: &'a str,
     /// Its software, as in `apache-kafka-java`.
     pub software_name: &'a str,
@@ -35,7 +35,7 @@ pub struct ClientInstance<'a> {
     pub port: u16,
 }
 
-/// What a pattern of `match` is about.
+/// The client property to which a pattern of `match` applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Selector {
     InstanceId,
@@ -80,11 +80,11 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Reads a subscription's settings; what is not set has its default.
+    /// Parses a subscription's settings. Omitted ones have their defaults.
     ///
     /// # Errors
-    /// An unknown key or an interval out of bounds (`InvalidRequest`), or what is no number and no
-    /// pattern (`InvalidConfig`).
+    /// `InvalidRequest` for an unknown key or an interval out of bounds; `InvalidConfig` for a malformed number or
+    /// pattern.
     pub fn new(configs: &ConfigMap) -> Result<Self, ConfigError> {
         let mut subscription = Self {
             metrics: Vec::new(),
@@ -119,7 +119,7 @@ impl Subscription {
     }
 }
 
-/// Entries of the form `selector=pattern`; of two with one selector the last one holds.
+/// Parses entries of the form `selector=pattern`. The last entry for a selector wins.
 fn matches(entries: &[String]) -> Result<BTreeMap<Selector, Regex>, ConfigError> {
     let one = |entry: &String| {
         let (selector, text) = entry.split_once('=')?;
@@ -138,17 +138,17 @@ fn matches(entries: &[String]) -> Result<BTreeMap<Selector, Regex>, ConfigError>
     entries.map(|entry| one(entry).ok_or_else(|| illegal(entry))).collect()
 }
 
-/// What a client is to push.
+/// The metrics that a client must push.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Demand {
-    /// How the names of the metrics begin; `*` alone for all, nothing for none.
+    /// The prefixes of the metrics' names. `*` alone selects all metrics.
     pub metrics: BTreeSet<String>,
-    /// How often.
+    /// The push interval.
     pub interval_ms: i32,
 }
 
 impl Demand {
-    /// What all subscriptions together want of a client.
+    /// Combines all subscriptions that match a client.
     pub fn of(subscriptions: &[Subscription], client: &ClientInstance<'_>) -> Self {
         let mut demand = Self { metrics: BTreeSet::new(), interval_ms: DEFAULT_INTERVAL_MS };
         for subscription in subscriptions.iter().filter(|one| one.applies_to(client)) {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_means_the_clients_that_fit_all_its_patterns() {
+    fn a_subscription_applies_to_clients_that_match_all_its_patterns() {
         let table = [
             ("", true),
             ("client_id=app-.*", true),
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kafka_refuses_is_refused_with_its_code() {
+    fn invalid_subscriptions_get_kafkas_error_codes() {
         let table = [
             (("no.such", "1"), ErrorCode::InvalidRequest),
             (("interval.ms", "99"), ErrorCode::InvalidRequest),
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn subscriptions_add_up_and_the_shortest_interval_holds() {
+    fn subscriptions_are_combined_and_the_shortest_interval_wins() {
         let of = |list: &[&[(&str, &str)]]| {
             let list: Vec<_> = list.iter().map(|one| subscription(one).unwrap()).collect();
             let demand = Demand::of(&list, &CLIENT);

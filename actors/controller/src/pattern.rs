@@ -23,7 +23,7 @@ pub fn compile(pattern: &str) -> Result<Regex, ErrorCode> {
     build(&format!(r"\A(?:{pattern})\z"))
 }
 
-/// The pattern without `\Q...\E`, which only RE2 knows: what stands between is meant as it is.
+/// Replaces RE2's `\Q...\E` with the escaped literal text, because the regex crate lacks that syntax.
 fn unquoted(pattern: &str) -> String {
     let mut rest = pattern;
     let mut plain = String::with_capacity(pattern.len());
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_stands_for_whole_names() {
+    fn a_pattern_matches_whole_names() {
         let table = [
             ("a.*", "abc", true),
             ("a", "abc", false),
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pattern_or_too_large_a_one_is_refused() {
+    fn a_malformed_or_oversized_pattern_is_rejected() {
         for pattern in ["(", "a)b(", "[", r"(a)\1", "(?=a)", "((a{1000}){1000})"] {
             assert_eq!(
                 compile(pattern).err(),

@@ -1,7 +1,7 @@
-//! Bounds on bytes per second: pure and told the time, and one that follows a broker's setting.
+//! Limits on bytes per second: a pure token bucket, and one whose rate is a broker setting.
 //!
-//! As with Kafka's replication quotas, work of any size may begin while the quota is not used up, and what
-//! it took too much is waited for afterwards. A second's worth may be saved up.
+//! As with Kafka's replication quotas, a transfer of any size may start while the quota is not exhausted, and its
+//! excess delays the next one. Unused quota accumulates for at most one second.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -15,27 +15,27 @@ use odeon_model::config::ConfigMap;
 use crate::balancer_moves::{self, Key};
 use crate::settings::broker_setting;
 
-/// How many bytes may go.
+/// A token bucket of bytes.
 #[derive(Debug, Clone, Copy)]
 pub struct Quota {
-    /// Bytes a second; [`Quota::UNLIMITED`] for no bound.
+    /// Bytes per second, or [`Quota::UNLIMITED`].
     rate: u64,
-    /// Bytes that may go now; below zero after too many went.
+    /// The available bytes. Negative after a transfer has exceeded the quota.
     left: i128,
-    /// When that was so.
+    /// The time at which `left` was computed.
     at: Duration,
 }
 
 impl Quota {
-    /// No bound.
+    /// The rate that disables the limit.
     pub const UNLIMITED: u64 = i64::MAX as u64;
 
-    /// A quota of which nothing is used.
+    /// Returns a full bucket.
     pub fn new(rate: u64, now: Duration) -> Self {
         Self { rate, left: i128::from(rate), at: now }
     }
 
-    /// Goes on with another rate; a second's worth of it at most is left.
+    /// Changes the rate, and caps the available bytes at one second of the new rate.
     pub fn set_rate(&mut self, rate: u64, now: Duration) {
         if rate != self.rate {
             self.earn(now);
@@ -44,13 +44,14 @@ impl Quota {
         }
     }
 
-    /// Notes that bytes went.
+    /// Counts transferred bytes against the quota.
     pub fn spend(&mut self, bytes: u64, now: Duration) {
         self.earn(now);
         self.left -= i128::from(bytes);
     }
 
-    /// How long nothing may go; `None` when something may. A rate of 0 is looked at once a second.
+    /// Returns the time until the next transfer may start, or `None` if it may start now. At a rate of 0, returns one
+    /// second.
     pub fn wait(&mut self, now: Duration) -> Option<Duration> {
         self.earn(now);
         if self.rate >= Self::UNLIMITED || self.left > 0 {
@@ -68,7 +69,7 @@ impl Quota {
         let since = now.saturating_sub(self.at);
         let earned = since.as_nanos().saturating_mul(u128::from(self.rate)) / 1_000_000_000;
         let earned = i128::try_from(earned).unwrap_or(i128::MAX);
-        // What is less than a byte is earned by the next look.
+        // Keeping `at` lets fractions of a byte accumulate.
         if earned > 0 || self.rate == 0 {
             self.left = self.left.saturating_add(earned).min(i128::from(self.rate));
             self.at = now;
@@ -88,7 +89,7 @@ pub struct BrokerQuota {
 }
 
 impl BrokerQuota {
-    /// A quota by a setting's name.
+    /// Creates a quota that follows the named setting.
     pub fn new(
         setting: &'static str,
         node_id: NodeId,
@@ -100,11 +101,11 @@ impl BrokerQuota {
         Self { setting, node_id, image, properties, clock, quota }
     }
 
-    /// The quota at the rate of now.
+    /// Locks the quota and updates its rate.
     fn quota(&self, now: Duration) -> MutexGuard<'_, Quota> {
         let image = self.image.get();
         let rate = broker_setting(&image, self.node_id, &self.properties, self.setting);
-        // The cleaner's is a fraction, by default the largest there is.
+        // The cleaner's rate is a double, whose default is the largest one.
         let rate = rate.and_then(|text| {
             let whole = text.parse().ok();
             whole.or_else(|| text.parse().ok().map(|rate: f64| rate as u64))
@@ -114,8 +115,7 @@ impl BrokerQuota {
         quota
     }
 
-    /// How long nothing may go; `None` when something may. Look again after a tenth of a second: the rate
-    /// may have changed.
+    /// Like [`Quota::wait`], but returns at most 100 ms, because the rate may change. The caller must check again.
     pub fn wait(&self) -> Option<Duration> {
         const POLL_INTERVAL: Duration = Duration::from_millis(100);
         if self.image.get().broker(self.node_id).is_none() {
@@ -126,7 +126,7 @@ impl BrokerQuota {
         self.quota(now).wait(now).map(|wait| wait.min(POLL_INTERVAL))
     }
 
-    /// Notes that bytes went.
+    /// Counts transferred bytes against the quota.
     pub fn spend(&self, bytes: usize) {
         let now = self.clock.monotonic();
         self.quota(now).spend(bytes as u64, now);
@@ -147,8 +147,8 @@ pub struct ReplicaQuota {
 pub struct Throttle<'a>([Option<&'a BrokerQuota>; 2]);
 
 impl ReplicaQuota {
-    /// Selects the quotas for records that go to a partition's follower. `behind` is that follower if its log ends
-    /// below the high watermark, so that replicas in sync cost no look at the metadata.
+    /// Selects the quotas for records that are sent to a partition's follower. `behind` is that follower if its log
+    /// ends below the high watermark, so that in-sync replicas cost no metadata lookup.
     pub fn select(&self, key: Key, is_listed: bool, behind: Option<NodeId>) -> Throttle<'_> {
         let is_moving = behind.is_some_and(|follower| {
             let running = balancer_moves::in_progress(&self.balancer.image.get(), key);
@@ -177,12 +177,12 @@ impl Throttle<'_> {
     }
 }
 
-/// What bounds the copying of replicas on a broker.
+/// A broker's quotas for copying replicas.
 #[derive(Debug, Clone)]
 pub struct ReplicationQuotas {
-    /// What its leaders send to throttled followers: `leader.replication.throttled.rate`.
+    /// For sending to throttled followers: `leader.replication.throttled.rate`.
     pub leader: Arc<ReplicaQuota>,
-    /// What its throttled followers take: `follower.replication.throttled.rate`.
+    /// For the fetches of throttled followers: `follower.replication.throttled.rate`.
     pub follower: Arc<ReplicaQuota>,
     /// Moves between its directories: `replica.alter.log.dirs.io.max.bytes.per.second`.
     pub directories: Arc<BrokerQuota>,
@@ -220,7 +220,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_second_may_be_saved_up_and_what_is_too_much_is_waited_for() {
+    fn the_burst_is_one_second_and_an_excess_delays_the_next_transfer() {
         let mut quota = Quota::new(1_000, SECOND);
         assert_eq!(quota.wait(SECOND), None);
         quota.spend(999, SECOND);
@@ -229,13 +229,13 @@ mod tests {
         let wait = quota.wait(SECOND).unwrap();
         assert!(wait > SECOND * 2 && wait < SECOND * 2 + SECOND / 100, "{wait:?}");
         assert_eq!(quota.wait(SECOND + wait), None);
-        // A long silence saves up no more than a second.
+        // A long idle period accumulates at most one second of quota.
         quota.spend(1_001, SECOND * 100);
         assert!(quota.wait(SECOND * 100).is_some());
     }
 
     #[test]
-    fn another_rate_holds_at_once() {
+    fn a_new_rate_applies_immediately() {
         let mut quota = Quota::new(Quota::UNLIMITED, SECOND);
         quota.spend(1 << 40, SECOND);
         assert_eq!(quota.wait(SECOND), None);
@@ -251,7 +251,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn over_any_time_no_more_goes_than_the_rate_allows(
+        fn the_transferred_bytes_never_exceed_the_rate_plus_the_burst(
             rate in 1..1_000_000u64,
             sizes in prop::collection::vec(1..100_000u64, 1..200),
         ) {
@@ -265,7 +265,7 @@ mod tests {
                 sent += size;
             }
             let seconds = (now - SECOND).as_secs_f64();
-            // A second was saved up, and the last piece is paid for later.
+            // The bucket starts full, and the last transfer may exceed it.
             let allowed = (seconds + 1.0) * rate as f64 + 100_000.0;
             prop_assert!(sent as f64 <= allowed + 1.0, "{sent} in {seconds} s");
         }

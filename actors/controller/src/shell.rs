@@ -1,5 +1,5 @@
-//! The shell that the controller and the coordinators share: decide on the proposed state, write
-//! what one mailbox drain decided in one append, answer when it is committed.
+//! The write path that the controller and the coordinators share: decide on the proposed state, write the decisions of
+//! one mailbox drain in one append, and reply when it is committed.
 //!
 //! ```text
 //! command --decide--> records + reply --stage--> proposed state          (in one message handler)
@@ -14,9 +14,9 @@
 //! - Reads from outside see committed state only: apply [`Released::records`] to a second copy, or
 //!   read the image that the log's own state machine publishes.
 //!
-//! A failed append, or one whose outcome is not known, makes the proposed state worthless. Drop the
-//! shell: the replies are dropped with it, which tells each caller "perhaps", and rebuild the state
-//! from the log. Nothing here knows an actor, a clock or the log.
+//! After an append fails or has an unknown outcome, the proposed state is invalid. Drop the shell and rebuild the state
+//! from the log. That drops the replies too, which callers see as an unknown outcome. This module uses no actor, clock
+//! or log.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -26,7 +26,7 @@ pub trait ReplicatedState {
     /// One change, as it is written to the log.
     type Record;
 
-    /// Applies a change. Total and deterministic: replicas and restarts come to the same state.
+    /// Applies a change. It must be total and deterministic, so that replicas and restarts reach the same state.
     fn apply(&mut self, record: &Self::Record);
 }
 
@@ -34,7 +34,7 @@ pub trait ReplicatedState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(u64);
 
-/// What goes to the log as one append.
+/// The records of one append.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Batch<R> {
     /// Names the batch.
@@ -43,7 +43,7 @@ pub struct Batch<R> {
     pub records: Vec<R>,
 }
 
-/// What became committed.
+/// The newly committed records, and the replies that waited for them.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Released<R, P> {
     /// The records, in log order.
@@ -58,7 +58,7 @@ impl<R, P> Default for Released<R, P> {
     }
 }
 
-/// A batch on its way, with the replies decided with it.
+/// A batch in flight, with the replies that wait for it.
 struct InFlight<R, P> {
     ticket: Ticket,
     last_offset: Option<u64>,
@@ -66,7 +66,7 @@ struct InFlight<R, P> {
     replies: Vec<P>,
 }
 
-/// What was decided and is not committed yet. `R` is a record, `P` a reply with its port.
+/// The uncommitted decisions. `R` is a record, and `P` a reply with its port.
 pub struct Ledger<R, P> {
     staged: Vec<R>,
     staged_replies: Vec<P>,
@@ -86,8 +86,8 @@ impl<R, P> Default for Ledger<R, P> {
 }
 
 impl<R: Clone, P> Ledger<R, P> {
-    /// Takes a decision's records and its reply. Gives the reply back if it need not wait: the
-    /// decision wrote nothing, and all before it is committed.
+    /// Stages a decision's records and its reply. Returns the reply if it need not wait, because the decision has no
+    /// records and all earlier ones are committed.
     #[must_use = "a reply that comes back is to be sent now"]
     pub fn stage(&mut self, records: Vec<R>, reply: P) -> Option<P> {
         if records.is_empty() && self.is_idle() {
@@ -95,14 +95,14 @@ impl<R: Clone, P> Ledger<R, P> {
         }
         self.staged.extend(records);
         match self.in_flight.back_mut() {
-            // Nothing of its own to write: it waits for what was decided before it.
+            // A decision without records waits only for the earlier ones.
             Some(last) if self.staged.is_empty() => last.replies.push(reply),
             _ => self.staged_replies.push(reply),
         }
         None
     }
 
-    /// Everything decided since the last batch, or `None` if that wrote nothing.
+    /// Takes the records staged since the last batch, if there are any.
     pub fn take_batch(&mut self) -> Option<Batch<R>> {
         if self.staged.is_empty() {
             return None;
@@ -116,15 +116,15 @@ impl<R: Clone, P> Ledger<R, P> {
         Some(Batch { ticket, records })
     }
 
-    /// Says where the last record of a batch lies in the log.
+    /// Records the log offset of a batch's last record.
     pub fn appended(&mut self, ticket: Ticket, last_offset: u64) {
         if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.ticket == ticket) {
             batch.last_offset = Some(last_offset);
         }
     }
 
-    /// Releases what is committed now: `offset` is the last committed one, inclusive. A batch that
-    /// was not reported by [`Ledger::appended`] holds back all behind it.
+    /// Releases the batches up to and including the committed `offset`. A batch that was not reported with
+    /// [`Ledger::appended`] blocks all later ones.
     pub fn committed(&mut self, offset: u64) -> Released<R, P> {
         let mut released = Released::default();
         let is_committed =
@@ -146,17 +146,17 @@ impl<R: Clone, P> Ledger<R, P> {
         !self.staged.is_empty()
     }
 
-    /// How many batches are on their way.
+    /// The number of batches in flight.
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// How many replies wait.
+    /// The number of waiting replies.
     pub fn waiting(&self) -> usize {
         self.staged_replies.len() + self.in_flight.iter().map(|b| b.replies.len()).sum::<usize>()
     }
 
-    /// Ends the ledger and gives the replies back, for a caller who can say more than "perhaps".
+    /// Returns all waiting replies, so that the caller can fail them with a specific error.
     pub fn into_replies(self) -> Vec<P> {
         let waiting = self.in_flight.into_iter().flat_map(|batch| batch.replies);
         waiting.chain(self.staged_replies).collect()
@@ -202,7 +202,7 @@ where
         self.ledger.stage(records, reply)
     }
 
-    /// What is decided and not committed yet.
+    /// The uncommitted decisions.
     pub fn ledger(&self) -> &Ledger<S::Record, P> {
         &self.ledger
     }

@@ -33,7 +33,7 @@ impl Coordinators {
         summaries.note(event, route.view.reader.partition());
     }
 
-    /// Stops the coordinator of a partition that is not led here any more.
+    /// Stops the coordinator of a partition that this node no longer leads.
     pub async fn resign(&self, topic: &str, partition: PartitionId) {
         match topic {
             OFFSETS_TOPIC => self.groups.running().stop(partition).await,

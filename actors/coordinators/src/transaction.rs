@@ -1,34 +1,31 @@
-//! The coordinator of transactions: who may write under a transactional id, which partitions a
-//! transaction touches, and how it ends.
+//! The transaction coordinator: the producer of each transactional id, and its transaction's partitions and outcome.
 //!
-//! One coordinator ([`child`]) lives per led partition of `__transaction_state`, a child of the
-//! broker's coordinators. That partition's log is its only memory: it reads it when it starts, and
-//! answers `COORDINATOR_LOAD_IN_PROGRESS` until then. It owns the transactional ids of the partition
-//! ([`Transactions`], pure); nobody else sees them but through [`TransactionHandle`].
+//! A node runs one coordinator ([`child`]) for each partition of `__transaction_state` that it leads. That log is its
+//! only persistent state, and it returns `COORDINATOR_LOAD_IN_PROGRESS` until it has replayed it. It owns the pure
+//! [`Transactions`], which others reach through a [`TransactionHandle`].
 //!
 //! ```text
 //!            add partitions             end                     all markers are written
 //!   Empty ------------------> Ongoing ------> PrepareCommit -------------------> CompleteCommit
 //!     ^                          |  `-------> PrepareAbort --------------------> CompleteAbort
-//!     `-- InitProducerId         `-- time-out, or a new producer of the same id: with a newer epoch
+//!     `-- InitProducerId         `-- timeout, or a new producer of the same id: with a newer epoch
 //! ```
 //!
 //! | file | what |
 //! |---|---|
 //! | [`message`] | requests and replies, without API versions |
-//! | `state` | the decisions: [`Transactions`] over all ids; `one` over one of them |
+//! | `state` | the decisions: [`Transactions`] over all ids; `transaction_metadata` for one id |
 //! | `record` | Kafka's format in `__transaction_state` |
-//! | `actor`, `command`, `handle` | the actor, its mailbox, what others hold of it |
+//! | `actor`, `command`, `handle` | the actor, its messages and its handle |
 //! | [`markers`] | the records that end a transaction in its partitions, written where they are led |
 //! | `cluster` | what a coordinator needs of the cluster |
 //!
-//! A decision is made on everything decided before it, committed or not, and answered when all that
-//! is committed. Once the log says how a transaction ends (`PrepareCommit`, `PrepareAbort`) nothing
-//! can change it: markers go out until every partition has one, whoever coordinates then.
-//! A coordinator signs its markers with its leader epoch, so that partitions refuse a predecessor's.
+//! A decision sees all earlier ones, committed or not, and its reply waits until they are committed. Once the log has
+//! `PrepareCommit` or `PrepareAbort`, the outcome is final: this coordinator or its successor writes markers until
+//! every partition has one. Markers carry the coordinator's leader epoch, so that partitions reject a predecessor's.
 //!
-//! In transactions version 2 (KIP-890) each end raises the producer's epoch: what was meant for one
-//! transaction can never touch the next.
+//! In transaction version 2 (KIP-890), each commit or abort raises the producer's epoch, so that a late request cannot
+//! affect the next transaction.
 
 mod actor;
 mod cluster;
@@ -61,7 +58,7 @@ pub use state::Transactions;
 #[cfg(test)]
 mod tests;
 
-/// What transaction coordinators are called among the broker's coordinators.
+/// The prefix of the transaction coordinators' actor names.
 const KIND: &str = "transactions";
 
 /// The child that coordinates the transactional ids of one partition, and the handle to it.

@@ -34,7 +34,7 @@ pub use restore::{ImportNotes, SavedSchemas};
 
 /// How long a request waits for the topic's leader.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a request for a known id does, which can be served without one.
+/// The same for a request for a known id, which can be served without a leader.
 const KNOWN_ID_TIMEOUT: Duration = Duration::from_millis(500);
 /// The least time between two confirmations of the leader, each of which writes a record.
 const CONFIRMATION_INTERVAL: Duration = Duration::from_millis(20);

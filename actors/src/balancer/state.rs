@@ -5,7 +5,7 @@
 //! goal keeps those before it, so the moves end. Repairs are planned again in each round. The other plans are queued,
 //! and each of their moves is checked again when it starts.
 //!
-//! Reports the reassignments of operators that do not advance, in any mode. The Balancer never changes them.
+//! Operators' reassignments that do not advance are reported in any mode. The Balancer never changes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

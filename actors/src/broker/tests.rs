@@ -100,13 +100,13 @@ fn a_start_leads_and_follows_what_the_image_gives_to_this_node() {
 }
 
 #[test]
-fn nothing_changes_when_nothing_changed() {
+fn an_unchanged_image_needs_no_actions() {
     let image = apply(&empty(), topic(&[1], 1));
     assert_eq!(actions(NODE, &image, &image), []);
 }
 
 #[test]
-fn leader_and_follower_change_places_and_a_partition_without_leader_is_followed() {
+fn leader_and_follower_swap_roles_and_a_partition_without_leader_is_followed() {
     let before = apply(&empty(), topic(&[1, 2], 2));
     let after = apply(&before, vec![change(1, &[1])]);
     let lead = Action::Lead(which(), held(&after));
@@ -149,7 +149,7 @@ fn a_replica_that_is_taken_away_is_deleted_and_one_that_is_added_follows() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_files_along_and_its_successor_starts_anew() {
+fn a_deleted_topics_logs_are_removed_and_a_recreated_one_starts_empty() {
     let before = apply(&empty(), topic(&[1], 1));
     let gone =
         MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: ID, ..Default::default() });
@@ -177,7 +177,7 @@ fn a_topics_settings_reach_its_leaders_and_the_brokers_settings_reach_all() {
 }
 
 #[test]
-fn what_failed_is_tried_again_as_the_image_has_it_by_then_and_for_its_epoch_only() {
+fn a_failed_action_is_retried_with_the_current_image_and_only_in_its_epoch() {
     let before = apply(&empty(), topic(&[NODE, 2], NODE));
     let failed = || Action::Lead(which(), held(&before));
     // -2: the leader stays.

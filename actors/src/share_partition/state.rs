@@ -12,7 +12,7 @@
 //! - A finished record never becomes unfinished.
 //! - Acquiring never raises the number of unfinished records above [`MAX_UNFINISHED`].
 //!
-//! The waits between a record's deliveries. They are not stored, so a new leader offers waiting records immediately.
+//! The waits between a record's deliveries are not stored, so a new leader offers waiting records immediately.
 
 use std::ops::Range;
 

@@ -4,8 +4,7 @@
 //! released to local retention. The log start is raised durably, then committed, and only then are objects deleted.
 //! After a failure the worker fences again, so it never acts on a commit whose outcome is unknown.
 //!
-//! The worker's first step: loads the manifest, finds the log's history in it, and fences the earlier writers.
-//!
+//! The worker first loads the manifest, finds the log's history in it, and fences the earlier writers.
 //! Readers get that history whether or not the worker may write.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The committed side: the quorum's state machine, which publishes the image to the node.
+//! The quorum's state machine, which publishes the committed image to the node.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use odeon_quorum::{SnapshotJob, StateMachine};
 /// therefore never older than the image.
 pub type ImageObserver = Box<dyn Fn(&MetadataImage, &MetadataImage) + Send + Sync>;
 
-/// Applies committed entries to the image and shows the result to the whole node.
+/// Applies committed entries to the image and publishes the result.
 ///
-/// It panics on an entry or a snapshot that it cannot read, which stops the replica and with it
-/// the node: nobody can go on with metadata that it does not understand.
+/// It panics on an entry or a snapshot that it cannot read, which stops the replica and the node. A node must not
+/// continue with metadata that it does not understand.
 pub struct ImageStateMachine {
     image: MetadataImage,
     view: View<MetadataImage>,
@@ -23,7 +23,7 @@ pub struct ImageStateMachine {
 }
 
 impl ImageStateMachine {
-    /// A machine before its first entry, and the view of what it will apply.
+    /// Returns an empty state machine, and a watch on its image.
     pub fn new(cluster_id: Arc<str>) -> (Self, Watch<MetadataImage>) {
         let image = MetadataImage::new(cluster_id);
         let view = View::new(image.clone());
@@ -32,7 +32,7 @@ impl ImageStateMachine {
         (Self { image, view, observer }, watch)
     }
 
-    /// The same machine with an observer.
+    /// Sets the observer.
     #[must_use]
     pub fn observed_by(self, observer: Option<ImageObserver>) -> Self {
         Self { observer, ..self }

@@ -1,8 +1,7 @@
-//! Proof that a broker's process is gone, from the mesh to the active controller.
+//! Reports the broker process exits that the mesh confirms to the active controller.
 //!
-//! Every controller-eligible node tells what it sees: whoever is the active controller hears of it,
-//! also one that becomes it because of that death. If it was the active controller that died, the
-//! quorum elects another at once.
+//! Every controller-eligible node reports them, so that even a controller that is elected because of the exit learns of
+//! it. If the active controller has exited, the quorum starts an election immediately.
 
 use odeon_kernel::TaskGuard;
 use odeon_mesh::{Incarnation, LinkEvent, incarnation_of};
@@ -10,10 +9,10 @@ use odeon_model::NodeId;
 
 use super::actor::ControllerArguments;
 
-/// The most deaths that are being told at once; of more, the end of their sessions tells.
+/// Further exits are not reported. Those brokers are fenced when their sessions expire.
 const MAX_CONCURRENT_REPORTS: usize = 64;
 
-/// Tells the active controller of every life in the mesh that ends.
+/// Starts the task that reports each confirmed exit.
 pub(super) fn report(arguments: &ControllerArguments) -> TaskGuard<()> {
     let arguments = arguments.clone();
     TaskGuard::spawn(async move {
@@ -42,7 +41,7 @@ async fn report_one(arguments: &ControllerArguments, id: NodeId, incarnation: In
     };
     let Some(incarnation_id) = incarnation_id.filter(|id| incarnation_of(*id) == incarnation)
     else {
-        // Another life is registered by now, or none that anybody counts on.
+        // The process that exited is not the broker's registered incarnation.
         return;
     };
     match arguments.controller.broker_died(id, incarnation_id).await {

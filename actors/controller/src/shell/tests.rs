@@ -33,7 +33,7 @@ fn a_decision_sees_what_is_not_committed_and_its_reply_waits_for_it() {
 }
 
 #[test]
-fn a_reply_without_records_behind_staged_ones_goes_with_them() {
+fn a_reply_without_records_waits_for_earlier_staged_records() {
     let mut shell = Shell::new(Sum(0));
     assert_eq!(shell.stage(vec![1], "a"), None);
     let first = shell.take_batch().unwrap();
@@ -48,7 +48,7 @@ fn a_reply_without_records_behind_staged_ones_goes_with_them() {
 }
 
 #[test]
-fn an_ended_shell_gives_every_reply_back() {
+fn into_replies_returns_every_waiting_reply() {
     let mut shell = Shell::new(Sum(0));
     assert_eq!(shell.stage(vec![1], 1), None);
     shell.take_batch();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::CoordinatorRecord;
 
-/// What the structures for one record take, besides twice its bytes.
+/// The memory overhead of one record, in addition to twice its size.
 const RECORD_BYTES: usize = 256;
 
 /// The estimated memory of the records that have not been replaced or deleted.

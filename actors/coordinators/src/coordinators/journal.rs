@@ -1,6 +1,5 @@
-//! How a coordinator writes: what it decided while the last append ran becomes the next one, and a
-//! reply waits until the records of its decision, and of all decisions it may have seen, are
-//! committed.
+//! A coordinator's write path. The decisions made during one append become the next append. A reply waits until the
+//! records of its decision, and of all earlier ones, are committed.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,17 +10,17 @@ use odeon_model::Offset;
 use super::log::{CoordinatorLog, CoordinatorLogError, Entry, encode_batches};
 use crate::shell::{Ledger, Ticket};
 
-/// Does what had to wait: sends a reply.
+/// An action that waits for a commit, such as sending a reply.
 pub(crate) type Release = Box<dyn FnOnce() + Send>;
 
-/// What became of an append.
+/// The result of an append.
 #[derive(Debug)]
 pub(crate) struct Appended {
     ticket: Ticket,
     result: Result<Offset, CoordinatorLogError>,
 }
 
-/// What a coordinator has decided and not committed yet, and the way to its log.
+/// A coordinator's uncommitted decisions, and its log.
 pub(crate) struct Journal {
     log: Arc<dyn CoordinatorLog>,
     ledger: Ledger<Entry, Vec<Release>>,
@@ -34,9 +33,10 @@ impl Journal {
         Self { log, ledger: Ledger::default(), flush_is_due: false, appending: None }
     }
 
-    /// Keeps what a decision writes, and what is to be done once they are committed. `flush` is called
-    /// when an append is due: it sends the coordinator a message to call [`Journal::append`], which
-    /// lands behind all that is queued, for the mailbox is the batch; and says whether it was sent.
+    /// Stages a decision's entries, and the actions to run once they are committed.
+    ///
+    /// `flush` is called when an append is due. It sends the coordinator a message to call [`Journal::append`], and
+    /// returns whether it was sent. The message follows all queued requests, so they share the append.
     pub(crate) fn keep(
         &mut self,
         entries: Vec<Entry>,
@@ -51,9 +51,8 @@ impl Journal {
         }
     }
 
-    /// Appends what was decided, one append at a time: an append that fails leaves nothing behind
-    /// it that was decided on its strength. `done` hears what became of it, for
-    /// [`Journal::committed`].
+    /// Appends the staged entries, and passes the result to `done`, for [`Journal::committed`]. Only one append is in
+    /// flight, so that no record is written after a failed one on which it depends.
     pub(crate) fn append(
         &mut self,
         wall_ms: i64,
@@ -75,10 +74,10 @@ impl Journal {
         Ok(())
     }
 
-    /// Does what waited for an append.
+    /// Runs the actions that waited for an append.
     ///
     /// # Errors
-    /// The append failed, or nobody knows: what was decided is worthless, and its replies are never
+    /// The append failed, or its outcome is unknown. The coordinator's state is then invalid, and the replies are never
     /// sent.
     pub(crate) fn committed(&mut self, appended: Appended) -> Result<(), CoordinatorLogError> {
         let offset = u64::try_from(appended.result?)

@@ -51,8 +51,8 @@ impl CoordinatorLog for LeaderLog {
         let (view, leader) = (self.0.view.clone(), self.0.leader.clone());
         Box::pin(async move {
             if from.is_none() {
-                // What a predecessor left in the leader's mailbox must be written before the end is
-                // looked at: the first answer lies behind its appends, the second behind their flush.
+                // A previous coordinator's appends may still be in the leader's mailbox, and must be written before the
+                // log end is read. The first reply follows those appends, and the second follows their flush.
                 let _ = leader.status().await;
                 let _ = leader.status().await;
             }

@@ -1,4 +1,4 @@
-//! A coordinator's life: it begins with reading its log, and ends when that cannot be written.
+//! A coordinator's lifecycle: it starts by replaying its log, and stops when it cannot write to it.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, Message};
 use super::log::CoordinatorLogError;
 use super::running::child_name;
 
-/// The child that coordinates what lives in one partition. It ends normally when the partition has
-/// another leader, and is restarted after anything else, after growing pauses: a log that takes no
-/// appends for a while must not take the node down.
+/// Describes the coordinator of one partition to its supervisor. It stops normally when the partition has another
+/// leader. After any other exit it restarts with a backoff, so that a log that rejects appends for a while does not
+/// stop the node.
 pub(crate) fn child<A: Actor>(
     kind: &str,
     partition: PartitionId,
@@ -24,8 +24,8 @@ pub(crate) fn child<A: Actor>(
     ChildSpec::actor(name, Restart::Transient, slot, make).backoff(backoff)
 }
 
-/// Lets the log be read while the coordinator answers that it is. What came of it reaches the
-/// coordinator in the message that `loaded` makes.
+/// Replays the log in the background, so that the coordinator can report that it is loading. `loaded` builds the
+/// message that delivers the result.
 pub(crate) fn load<M: Message, T: Send + 'static>(
     myself: ActorRef<M>,
     reading: impl Future<Output = Result<T, CoordinatorLogError>> + Send + 'static,
@@ -37,11 +37,10 @@ pub(crate) fn load<M: Message, T: Send + 'static>(
     })
 }
 
-/// What becomes of a coordinator whose log has failed: it ends normally if the partition has another
-/// leader.
+/// Stops a coordinator after an error of its log. The exit is normal if the partition has another leader.
 ///
 /// # Errors
-/// The same error if not. What was decided is worthless then: the next incarnation reads the log again.
+/// Any other error is returned. The state is then invalid, so the next incarnation replays the log.
 pub(crate) fn end<M: Message>(
     myself: &ActorRef<M>,
     error: CoordinatorLogError,

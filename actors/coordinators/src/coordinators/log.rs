@@ -1,4 +1,4 @@
-//! A coordinator's log, one partition of an internal topic, as the coordinator needs it.
+//! A coordinator's interface to its log, which is one partition of an internal topic.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -13,26 +13,24 @@ use odeon_records::{
 use super::record::CoordinatorRecord;
 use crate::producer_ids::Producer;
 
-/// A future that whoever asked may move around.
+/// The result of a log operation. It does not borrow the log.
 pub type LogFuture<T> = Pin<Box<dyn Future<Output = Result<T, CoordinatorLogError>> + Send>>;
 
 /// The log of one partition of an internal topic, for the length of one leader epoch.
 pub trait CoordinatorLog: Debug + Send + Sync + 'static {
-    /// Appends batches behind everything appended before; that place is taken when this returns,
-    /// not only when its future is polled. The future gives the offset of the last record once all
-    /// are committed. Dropping it takes nothing back. The batches are uncompressed and at offset 0;
-    /// each is at most as large as the topic's `max.message.bytes`.
+    /// Appends batches after all earlier ones. Their order is fixed when this returns, before the future is polled. The
+    /// future returns the offset of the last record once all are committed. Dropping it does not cancel the append. The
+    /// batches must be uncompressed, start at offset 0, and each fit in the topic's `max.message.bytes`.
     ///
     /// # Errors
     /// See [`CoordinatorLogError`]. Some of the batches may have been written.
     fn append(&self, batches: Vec<Bytes>) -> LogFuture<Offset>;
 
-    /// Whether an append could be committed now, as far as is known: not while too few replicas are in sync.
+    /// Whether enough replicas are known to be in sync to commit an append.
     fn accepts(&self) -> bool;
 
-    /// Reads batches, from the start of the log or from an offset that an earlier chunk named. The
-    /// last chunk is given only when the log up to there is committed, and there the log ends: it
-    /// is read before the first append.
+    /// Reads batches, from the log start or from the previous chunk's `next`. The last chunk is returned only once the
+    /// whole log is committed. The caller must finish reading before its first append.
     ///
     /// # Errors
     /// See [`CoordinatorLogError`].
@@ -42,19 +40,19 @@ pub trait CoordinatorLog: Debug + Send + Sync + 'static {
 /// Some batches of a log.
 #[derive(Debug, Clone, Default)]
 pub struct LogChunk {
-    /// Whole batches, one after the other; the first may begin before the offset asked for.
+    /// Complete, consecutive batches. The first may begin before the requested offset.
     pub batches: Bytes,
-    /// Where to read on; none at the end of the log.
+    /// The offset for the next read, or `None` at the log end.
     pub next: Option<Offset>,
 }
 
-/// Why the log did not do what was asked.
+/// The reason why a log operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CoordinatorLogError {
-    /// This node does not lead the partition any more.
+    /// This node no longer leads the partition.
     #[error("this node no longer leads the partition")]
     NotLeader,
-    /// Something else; whether anything was written is not known.
+    /// Any other failure. The outcome of a write is unknown.
     #[error("{0}")]
     Failed(String),
 }
@@ -68,9 +66,9 @@ impl From<RecordsError> for CoordinatorLogError {
 /// Something to append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Entry {
-    /// A record that counts at once.
+    /// A record that takes effect immediately.
     Record(CoordinatorRecord),
-    /// One that counts if the producer's transaction is committed.
+    /// A record that takes effect if the producer's transaction commits.
     InTransaction(Producer, CoordinatorRecord),
     /// The end of a producer's transaction.
     Marker(Producer, ControlRecord),
@@ -83,7 +81,7 @@ pub(crate) fn encode_batches(
     max_batch_bytes: usize,
 ) -> Result<Vec<Bytes>, RecordsError> {
     let mut batches = Vec::new();
-    // The last batch, and in whose transaction it is.
+    // The last batch, with its producer if it is transactional.
     let mut open: Option<(Option<Producer>, BatchBuilder)> = None;
     for entry in entries {
         let (producer, record) = match entry {
@@ -113,7 +111,7 @@ fn builder_for(producer: Option<Producer>) -> BatchBuilder {
     let builder = BatchBuilder::new();
     match producer {
         None => builder,
-        // Coordinators have no sequences: what they write is not sent again.
+        // A coordinator never resends a batch, so it needs no sequence numbers.
         Some(Producer { id, epoch }) => builder.producer(id, epoch, -1).transactional(true),
     }
 }
@@ -128,7 +126,7 @@ fn close(
     Ok(())
 }
 
-/// Hands every batch of a log to `take`, checked and in order, until the log ends.
+/// Verifies the checksum of each batch of a log, and passes the batches to `take` in order.
 pub(crate) async fn replay(
     log: &dyn CoordinatorLog,
     mut take: impl FnMut(&BatchHeader, &Bytes) -> Result<(), CoordinatorLogError>,

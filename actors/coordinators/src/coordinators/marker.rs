@@ -19,7 +19,7 @@ pub enum TransactionVersion {
 }
 
 impl TransactionVersion {
-    /// What a level of the feature `transaction.version` means.
+    /// Converts a level of the feature `transaction.version`.
     pub const fn of_level(level: i16) -> Self {
         if level >= 2 { Self::EpochBump } else { Self::Classic }
     }
@@ -33,7 +33,7 @@ impl TransactionVersion {
     }
 }
 
-/// How a producer's transaction ends in some partitions.
+/// The commit or abort of a producer's transaction, for some of its partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
     /// The producer.
@@ -49,7 +49,7 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// The record itself.
+    /// Returns the control record.
     pub(crate) fn record(&self) -> ControlRecord {
         let coordinator_epoch = self.coordinator_epoch;
         match self.commit {

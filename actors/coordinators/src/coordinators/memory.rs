@@ -1,4 +1,4 @@
-//! A log in memory that can hold back, fail and be read in small pieces; a clock one can turn.
+//! Test doubles: an in-memory log that can delay commits, fail and return small chunks, and a manual clock.
 
 use std::future::{Future, ready};
 use std::pin::Pin;
@@ -55,7 +55,7 @@ impl MemoryLog {
         self.inner().hold = true;
     }
 
-    /// Lets the appends so far be committed, and those that follow at once.
+    /// Commits the held appends, and stops holding later ones.
     pub(crate) fn release(&self) {
         let mut inner = self.inner();
         inner.hold = false;
@@ -125,7 +125,7 @@ impl CoordinatorLog for MemoryLog {
     }
 }
 
-/// Those who sleep, and until when.
+/// The pending sleeps, with their deadlines.
 type Sleepers = Vec<(Duration, oneshot::Sender<()>)>;
 
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! Which partition of an internal topic a group or a transactional id lives in.
+//! Maps a group or a transactional id to a partition of its internal topic.
 
 use odeon_model::PartitionId;
 
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_lives_where_java_puts_it() {
+    fn a_group_maps_to_the_same_partition_as_in_kafka() {
         // The third column comes from Java: abs(name.hashCode()) % 50.
         let table = [
             ("", 50, 0),

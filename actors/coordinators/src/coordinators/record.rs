@@ -1,5 +1,4 @@
-//! A record of an internal topic as Kafka lays it out: the key says of what kind it is, the value
-//! in which version it is written.
+//! Kafka's record layout in internal topics: a key starts with the record's type, and a value with its version.
 
 use bytes::{Buf, Bytes};
 use odeon_schema::{DecodeError, Decoder, EncodeError, Encoder, Message, Record};
@@ -7,17 +6,17 @@ use odeon_schema::{DecodeError, Decoder, EncodeError, Encoder, Message, Record};
 /// A record's bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CoordinatorRecord {
-    /// What the record is about.
+    /// The encoded key.
     pub key: Bytes,
-    /// What is to be known about it from now on; none to forget it.
+    /// The encoded value, or `None` for a tombstone.
     pub value: Option<Bytes>,
 }
 
-/// More than a record's own framing in a batch takes, in bytes.
+/// An upper bound on the size of a record's framing in a batch.
 const RECORD_OVERHEAD_BYTES: usize = 32;
 
 impl CoordinatorRecord {
-    /// At most how many bytes the record takes in a batch.
+    /// An upper bound on the record's size in a batch.
     pub fn size_bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + RECORD_OVERHEAD_BYTES
     }
@@ -33,7 +32,7 @@ pub(crate) fn record_bytes<K: Record, V: Message>(
     Ok(CoordinatorRecord { key: versioned(K::API_KEY, key, 0)?, value: value.transpose()? })
 }
 
-/// A message's bytes, behind a number that says its kind or version.
+/// Encodes a message after a prefix, which is its type or its version.
 pub(crate) fn versioned<M: Message>(
     prefix: i16,
     message: &M,
@@ -45,8 +44,7 @@ pub(crate) fn versioned<M: Message>(
     Ok(encoder.finish_contiguous())
 }
 
-/// Reads a value, as it were of the `newest` version we know if it is of a later one: later ones only
-/// add tagged fields.
+/// Decodes a value. A version above `newest` is read as `newest`, because later versions only add tagged fields.
 pub(crate) fn read_value<V: Message>(bytes: &Bytes, newest: i16) -> Result<V, DecodeError> {
     let (version, rest) = split_prefix(bytes)?;
     V::decode(&mut Decoder::new(rest), version.min(newest))

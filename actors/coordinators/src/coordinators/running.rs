@@ -10,18 +10,17 @@ use odeon_model::PartitionId;
 
 /// A handle to a coordinator.
 pub(crate) trait Coordinator: Clone + Debug {
-    /// What a broker's configuration says about this kind.
+    /// The settings of this kind of coordinator.
     type Config: Clone + Debug;
 
-    /// Says that the settings changed.
+    /// Sends changed settings to the coordinator.
     fn configure(&self, config: Self::Config);
 
     /// The largest batch that the log of the internal topic takes, in bytes.
     fn max_batch_bytes(config: &mut Self::Config) -> &mut usize;
 }
 
-/// The coordinators of one kind, by the partition of the internal topic that is their memory.
-/// Written by the broker actor, read by everyone.
+/// The coordinators of one kind, by their partition of the internal topic. Only the broker actor changes the set.
 #[derive(Debug)]
 pub(crate) struct Running<H: Coordinator> {
     kind: &'static str,
@@ -31,18 +30,17 @@ pub(crate) struct Running<H: Coordinator> {
 }
 
 impl<H: Coordinator> Running<H> {
-    /// None yet; those to come are children of `supervisor`.
+    /// Creates an empty set, whose coordinators will be children of `supervisor`.
     pub(crate) fn new(kind: &'static str, supervisor: SupervisorHandle, config: H::Config) -> Self {
         Self { kind, handles: DashMap::new(), supervisor, config: RwLock::new(config) }
     }
 
-    /// The settings that all of them obey.
+    /// The coordinators' current settings.
     pub(crate) fn config(&self) -> H::Config {
         locks::read(&self.config).clone()
     }
 
-    /// Takes over a changed `max.message.bytes` of the internal topic. All else that coordinators
-    /// obey is fixed at the start, as in Kafka.
+    /// Applies a changed `max.message.bytes` of the internal topic. The other settings are static, as in Kafka.
     pub(crate) fn set_max_batch_bytes(&self, bytes: i32) {
         let bytes = usize::try_from(bytes).unwrap_or(0);
         let config = {
@@ -61,7 +59,7 @@ impl<H: Coordinator> Running<H> {
         self.handles.get(&partition).map(|one| one.value().clone())
     }
 
-    /// All of them, by partition.
+    /// Returns all coordinators, ordered by partition.
     pub(crate) fn all(&self) -> Vec<(PartitionId, H)> {
         let entries = self.handles.iter();
         let mut all: Vec<_> = entries.map(|entry| (*entry.key(), entry.value().clone())).collect();
@@ -69,7 +67,7 @@ impl<H: Coordinator> Running<H> {
         all
     }
 
-    /// Forgets those that ended with their supervisor.
+    /// Removes the handles of coordinators that stopped with their supervisor.
     pub(crate) async fn remove_stopped(&self) {
         let living = self.supervisor.which_children(usize::MAX).await;
         let living = living.map(|(children, _)| children).unwrap_or_default();

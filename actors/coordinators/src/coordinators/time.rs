@@ -1,4 +1,4 @@
-//! When a coordinator decides, and when it is to look again.
+//! A coordinator's clocks, and the timer for its next deadline.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use odeon_kernel::{SharedClock, TaskGuard};
 /// Both clocks, read once per message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Now {
-    /// Milliseconds since 1970: goes into records, decides the expiry of offsets.
+    /// Milliseconds since 1970, for records and the expiry of offsets.
     pub wall_ms: i64,
-    /// Milliseconds since some fixed point, never going back: decides time-outs.
+    /// Monotonic milliseconds, for timeouts.
     pub monotonic_ms: i64,
 }
 
 impl Now {
-    /// What a clock shows.
+    /// Reads the clock.
     pub fn of(clock: &SharedClock) -> Self {
         Self {
             wall_ms: clock.now_ms(),
@@ -22,13 +22,13 @@ impl Now {
         }
     }
 
-    /// When to look again at what is due while nothing can be committed, in ms of monotonic time.
+    /// The monotonic time, in ms, to which deadlines are postponed while too few replicas are in sync.
     pub(crate) fn without_replicas_ms(self) -> i64 {
         self.monotonic_ms + NO_REPLICAS_BACKOFF_MS
     }
 }
 
-/// How long what is due waits while nothing can be committed.
+/// The delay of due deadlines while nothing can be committed.
 const NO_REPLICAS_BACKOFF_MS: i64 = 1_000;
 
 /// The timer for a coordinator's next deadline.

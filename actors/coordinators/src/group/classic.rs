@@ -1,4 +1,4 @@
-//! A classic group: who is in it, and where its rebalance stands. Pure.
+//! The members and the rebalance state of a classic group. Pure.
 //!
 //! Source: Kafka's `ClassicGroup` and the classic half of `GroupMetadataManager`.
 //!
@@ -9,9 +9,9 @@
 //!     '--- nobody joined ----'  |  '-- join, leave, expiry, sync time-out ------------'
 //! ```
 //!
-//! A JoinGroup is parked until its generation begins, a SyncGroup until the leader's assignment is
-//! there. Every parked request is answered exactly once: [`ClassicGroup::remove_member`] answers for a
-//! member that goes, and a newer request of the same member for the older one.
+//! A JoinGroup is parked until its generation begins, and a SyncGroup until the leader's assignment arrives. Every
+//! parked request gets exactly one reply, even if [`ClassicGroup::remove_member`] removes its member or a newer request
+//! replaces it.
 
 mod rebalance;
 mod requests;
@@ -44,7 +44,7 @@ pub(crate) type MemberId = Arc<str>;
 struct InitialDelay {
     delay_ms: i64,
     remaining_ms: i64,
-    /// Somebody came since the delay began: it will be extended.
+    /// Whether a member has joined since the delay began, which extends it.
     extend: bool,
 }
 
@@ -61,28 +61,28 @@ pub(crate) struct ClassicGroup {
     leader: Option<MemberId>,
     members: BTreeMap<MemberId, Member>,
     statics: HashMap<String, MemberId>,
-    /// Member ids that were given out and have not joined yet.
+    /// The ids that were assigned to clients that have not joined with them yet.
     pending: BTreeMap<MemberId, Deadline>,
-    /// Members of this generation that have not asked for their assignment yet.
+    /// The members of this generation that have not sent SyncGroup yet.
     unsynced: BTreeSet<MemberId>,
     /// How many members have a parked JoinGroup.
     joining: usize,
-    /// How many members know each strategy.
+    /// The number of members that support each assignment strategy.
     supported: HashMap<String, usize>,
-    /// Of a consumer group: what its members read, if that is known.
+    /// The subscribed topics, if the members are consumers and their subscriptions can be parsed.
     subscribed: Option<BTreeSet<String>>,
     initial: Option<InitialDelay>,
     rebalance: Deadline,
     sync: Deadline,
     /// The log has a record of this group.
     persisted: bool,
-    /// That record is the last of a consumer group, which names no leader. Who has left since may still have a
-    /// share in it.
+    /// Whether that record has no leader, as after a downgrade from the consumer protocol. Its assignment may be out of
+    /// date, so loading it starts a rebalance.
     is_downgraded: bool,
 }
 
 impl ClassicGroup {
-    /// A group that nobody is in.
+    /// Creates an empty group.
     pub(crate) fn new(id: Arc<str>) -> Self {
         Self {
             id,
@@ -107,7 +107,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group as the log has it.
+    /// Restores a group from its record.
     pub(crate) fn load(id: Arc<str>, value: GroupMetadataValue) -> Self {
         let mut group = Self::new(id);
         let timestamp_ms = value.current_state_timestamp;
@@ -129,7 +129,7 @@ impl ClassicGroup {
         group
     }
 
-    /// The group as the log gets it.
+    /// Returns the value of the group's record.
     pub(crate) fn value(&self) -> GroupMetadataValue {
         let protocol = self.protocol.as_deref();
         GroupMetadataValue {
@@ -146,7 +146,7 @@ impl ClassicGroup {
     /// Appends the group's record.
     ///
     /// # Errors
-    /// `UNKNOWN_SERVER_ERROR`, as Kafka says, if it is too large for the log.
+    /// `UNKNOWN_SERVER_ERROR`, as in Kafka, if the record is too large for the log.
     fn persist(&mut self, context: &mut DecisionContext<'_>) -> Result<(), ErrorCode> {
         match record::group_record(&self.id, Some(&self.value())) {
             Ok(record) if record.size_bytes() <= context.config.max_record_bytes() => {
@@ -209,12 +209,12 @@ impl ClassicGroup {
         self.protocol_type.as_deref().unwrap_or_default()
     }
 
-    /// Nobody is in it, and nobody is about to be.
+    /// Whether the group has neither members nor pending member ids.
     pub(crate) fn is_idle(&self) -> bool {
         self.state == GroupState::Empty && self.pending.is_empty()
     }
 
-    /// Nobody is in it, and the log has nothing to forget.
+    /// Whether the group is idle and has no record in the log.
     pub(crate) fn is_forgettable(&self) -> bool {
         self.is_idle() && !self.persisted
     }
@@ -223,7 +223,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Whether a member reads `topic`; where that cannot be known, yes for a consumer group.
+    /// Whether a member subscribes to `topic`. Consumers with unknown subscriptions count as subscribed to every topic.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
@@ -231,7 +231,7 @@ impl ClassicGroup {
         }
     }
 
-    /// From when offsets age; none while they must not.
+    /// The time from which the offsets' retention counts, or `None` while they must not expire.
     pub(crate) fn expiry_base(&self) -> Option<ExpiryBase> {
         if self.protocol_type.is_none() {
             return Some(ExpiryBase::Commit);
@@ -260,7 +260,7 @@ impl ClassicGroup {
         Some(topics)
     }
 
-    /// The group as administrators see it.
+    /// Describes the group for DescribeGroups.
     pub(crate) fn describe(&self) -> DescribedGroup {
         let stable = self.state == GroupState::Stable;
         let protocol = self.protocol.as_deref().filter(|_| stable);
@@ -274,7 +274,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Adds a member that is not parked anywhere.
+    /// Adds a member, without parking a request.
     fn insert(&mut self, id: MemberId, member: Member) {
         for (name, _) in &member.protocols {
             *self.supported.entry(name.clone()).or_insert(0) += 1;
@@ -297,7 +297,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes a member out and answers whatever it waits for with `error`.
+    /// Removes a member from the map, and fails its parked requests with `error`.
     fn take(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -320,7 +320,7 @@ impl ClassicGroup {
         Some(member)
     }
 
-    /// Removes a member; if it led, another leads.
+    /// Removes a member, and chooses another leader if it was the leader.
     fn remove_member(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         let Some(member) = self.take(context, id, ErrorCode::UnknownMemberId) else {
             return;
@@ -333,7 +333,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Gives a static member's place to its next incarnation and fences the one before.
+    /// Replaces a static member with its next incarnation, and fences the previous one.
     fn replace_static(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -346,7 +346,7 @@ impl ClassicGroup {
         let unsynced = self.unsynced.contains(&old_id);
         let taken = self.take(context, &old_id, ErrorCode::FencedInstanceId);
         let Some(mut member) = taken else { return };
-        // Its own time-out counts from now on, not the long one of a first join.
+        // The session timeout applies from now on, instead of the longer timeout of a first join.
         member.is_new = false;
         if self.leader.as_ref() == Some(&old_id) {
             self.leader = Some(new_id.clone());
@@ -357,7 +357,7 @@ impl ClassicGroup {
         self.insert(new_id.clone(), member);
     }
 
-    /// Lets a member say everything about itself anew, and parks its JoinGroup.
+    /// Updates a member's metadata from its JoinGroup, and parks the request.
     fn update(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -378,8 +378,8 @@ impl ClassicGroup {
         self.park_join(context, id, token);
     }
 
-    /// Parks a JoinGroup. One of the same member that is parked already is told to come again: its
-    /// client has most likely given up on it.
+    /// Parks a JoinGroup. An earlier one of the same member gets `REBALANCE_IN_PROGRESS`, because its client has
+    /// probably abandoned it.
     fn park_join(&mut self, context: &mut DecisionContext<'_>, id: &MemberId, token: Token) {
         let Some(member) = self.members.get_mut(id) else {
             return;
@@ -399,7 +399,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers a parked JoinGroup.
+    /// Replies to a parked JoinGroup.
     fn reply_to_join(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -437,14 +437,14 @@ impl ClassicGroup {
         }
     }
 
-    /// Gives out a member id that has to come back within its session time-out.
+    /// Reserves a member id, with which the client must rejoin within its session timeout.
     fn add_pending(&mut self, context: &mut DecisionContext<'_>, id: MemberId, timeout_ms: i64) {
         let key = self.timer(TimerKind::Pending(id.clone()));
         let at_ms = context.after_ms(timeout_ms);
         context.timers.set(self.pending.entry(id).or_default(), at_ms, || key);
     }
 
-    /// Forgets a member id that was given out; whether there was one.
+    /// Removes a pending member id, and returns whether it existed.
     fn remove_pending(&mut self, context: &mut DecisionContext<'_>, id: &str) -> bool {
         let Some((id, mut deadline)) = self.pending.remove_entry(id) else {
             return false;
@@ -454,8 +454,7 @@ impl ClassicGroup {
         true
     }
 
-    /// Sends everybody who waits for the group to join again, where it goes on as one of another
-    /// kind; then as [`Self::dissolve`].
+    /// Like [`Self::dissolve`], for a group that changes its type: members with parked requests are told to rejoin.
     pub(crate) fn disband(&mut self, context: &mut DecisionContext<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.take(context, &id, ErrorCode::RebalanceInProgress);
@@ -463,7 +462,7 @@ impl ClassicGroup {
         self.dissolve(context);
     }
 
-    /// Takes the group's timers with it, before the group is dropped.
+    /// Removes all members and cancels the timers, before the group is dropped.
     pub(crate) fn dissolve(&mut self, context: &mut DecisionContext<'_>) {
         let ids: Vec<MemberId> = self.members.keys().chain(self.pending.keys()).cloned().collect();
         for id in ids {
@@ -475,10 +474,10 @@ impl ClassicGroup {
         context.timers.cancel(&mut self.sync, || sync);
     }
 
-    /// Whether the member may speak in the group.
+    /// Checks that the member belongs to the group.
     ///
     /// # Errors
-    /// `UNKNOWN_MEMBER_ID`; `FENCED_INSTANCE_ID` if the instance id is another member's by now.
+    /// `UNKNOWN_MEMBER_ID`; `FENCED_INSTANCE_ID` if another member now has the instance id.
     pub(crate) fn validate_member(
         &self,
         member_id: &str,
@@ -494,13 +493,13 @@ impl ClassicGroup {
         if self.members.contains_key(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
-    /// The members as the leader sees them.
+    /// The members for the leader's JoinGroup response.
     fn joined_members(&self) -> Vec<JoinedMember> {
         let protocol = self.protocol.as_deref();
         self.members.iter().map(|(id, member)| member.joined(id, protocol)).collect()
     }
 
-    /// Whether a member of this type and these strategies fits into the group.
+    /// Whether the request has the group's protocol type, and a strategy that all members support.
     fn supports(&self, request: &JoinRequest) -> bool {
         if self.members.is_empty() {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
@@ -512,7 +511,8 @@ impl ClassicGroup {
                 .any(|(name, _)| self.supported.get(name) == Some(&self.members.len()))
     }
 
-    /// The strategy that all know and most prefer; of equals the one its leader prefers.
+    /// Selects the strategy that most members prefer, among those that all support. The leader's preference breaks
+    /// ties.
     fn select_protocol(&self) -> Option<String> {
         let all = self.members.len();
         let is_candidate = |name: &str| self.supported.get(name) == Some(&all);
@@ -534,7 +534,7 @@ impl ClassicGroup {
             .map(str::to_owned)
     }
 
-    /// The rebalance time-out of the slowest member, in ms.
+    /// The longest rebalance timeout of any member.
     fn rebalance_timeout_ms(&self) -> i64 {
         let slowest = self.members.values().map(|member| member.rebalance_timeout_ms).max();
         i64::from(slowest.unwrap_or(0))
@@ -549,7 +549,7 @@ impl ClassicGroup {
         self.members.values().flat_map(|member| member.joining.into_iter().chain(member.syncing))
     }
 
-    /// What the log must know about the group now; none while it may be behind.
+    /// The record that the log must have now, or `None` if the group is rebalancing or was never stored.
     #[cfg(test)]
     pub(crate) fn kept(&self) -> Option<odeon_schema::group::GroupMetadataValue> {
         let settled = matches!(self.state, GroupState::Empty | GroupState::Stable);
@@ -604,8 +604,7 @@ fn describe_member(id: &str, member: &Member, protocol: Option<&str>) -> Describ
     }
 }
 
-/// The topics of a consumer's subscription, which every version begins with; none if the bytes are
-/// no subscription.
+/// Parses the topics with which every version of a consumer's subscription begins. Returns `None` if it is malformed.
 fn subscription_topics(mut metadata: bytes::Bytes) -> Option<Vec<String>> {
     use bytes::Buf;
     metadata.try_get_i16().ok()?;

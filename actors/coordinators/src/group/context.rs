@@ -1,4 +1,4 @@
-//! What one decision has at hand: the time, the settings, the timers, and where effects go.
+//! The context of one decision: the time, the settings, the timers and the collected effects.
 
 use odeon_metadata::MetadataImage;
 use odeon_records::ControlRecord;
@@ -11,31 +11,31 @@ use crate::producer_ids::Producer;
 
 pub use crate::coordinators::Now;
 
-/// Names a request that may be answered later.
+/// Identifies a request whose reply may be deferred.
 pub type Token = u64;
 
-/// What a decision wants done. A reply may be given once the records of its decision, and of all
-/// decisions before it, are committed.
+/// The I/O that the actor must perform for a decision. A reply may be sent once the records of its decision, and of all
+/// earlier ones, are committed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Effects {
     /// Records to append, in this order.
     pub records: Vec<CoordinatorRecord>,
-    /// In whose transaction they are written, if in one.
+    /// The producer, if the records are part of its transaction.
     pub producer: Option<Producer>,
     /// The end of a producer's transaction, to append.
     pub marker: Option<(Producer, ControlRecord)>,
-    /// Answers to parked and new JoinGroups.
+    /// Replies to parked and new JoinGroups.
     pub joins: Vec<(Token, JoinReply)>,
-    /// Answers to parked and new SyncGroups.
+    /// Replies to parked and new SyncGroups.
     pub syncs: Vec<(Token, SyncReply)>,
 }
 
-/// What one decision has at hand.
+/// The context of one decision.
 #[derive(Debug)]
 pub(crate) struct DecisionContext<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a GroupConfig,
-    /// The cluster's metadata: the topics there are.
+    /// The cluster's current metadata.
     pub(crate) image: &'a MetadataImage,
     pub(crate) timers: &'a mut Timers,
     pub(crate) effects: &'a mut Effects,

@@ -37,7 +37,7 @@ pub(crate) async fn load(
     Ok(groups)
 }
 
-/// The groups as far as the log was read.
+/// The state of a replay in progress.
 #[derive(Debug, Default)]
 struct Replay {
     partition: i32,
@@ -68,13 +68,14 @@ impl Replay {
             ControlRecord::Abort { coordinator_epoch } => (false, coordinator_epoch),
             ControlRecord::Other(_) => return,
         };
-        // The log does not say which. What was guarded before it was read is refused anyway.
+        // The log does not store the version. It only affects guards, and those from before the replay are rejected
+        // anyway.
         let version = TransactionVersion::Classic;
         self.groups.apply_marker(now_ms, producer, commit, coordinator_epoch, version);
     }
 
-    /// A record that is not what its key says is left out, as one of an unknown kind is: the
-    /// groups of this partition are worth more than their consistency with something foreign.
+    /// Skips a record that is malformed or of an unknown type, so that one foreign record does not make all groups of
+    /// the partition unavailable.
     fn apply(&mut self, key: &Bytes, value: Option<&Bytes>, now_ms: i64, within: Option<Producer>) {
         self.records += 1;
         let applied = match within {

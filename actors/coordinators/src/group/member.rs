@@ -68,7 +68,7 @@ impl Member {
         }
     }
 
-    /// What the member said under `protocol`.
+    /// The member's metadata for `protocol`.
     pub(crate) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         self.protocols
             .iter()

@@ -12,11 +12,11 @@ pub struct CommittedOffset {
     pub offset: Offset,
     /// The leader epoch of the last record read, -1 if unknown.
     pub leader_epoch: LeaderEpoch,
-    /// What the client keeps with it.
+    /// The client's metadata for the offset.
     pub metadata: String,
     /// When it was committed, in ms since 1970.
     pub commit_timestamp_ms: i64,
-    /// When it expires, in ms since 1970, if the client said so.
+    /// The expiry time in ms since 1970, if the commit had its own retention.
     pub expire_timestamp_ms: Option<i64>,
     /// The topic's id, or zero.
     pub topic_id: Uuid,
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_expires_by_the_table() {
+    fn an_offset_expires_by_its_retention_and_base_time() {
         use ExpiryBase::{Commit, EmptySince};
         // committed, own expiry, base, retention, now, expired
         let table = [

@@ -1,8 +1,7 @@
-//! Who commits offsets in transactions, and which of those offsets are not decided yet.
+//! The producers that commit offsets in transactions, and their pending offsets.
 //!
-//! The coordinator is the only writer of its log, so what the log knows of a producer (its epoch,
-//! the epoch of the last coordinator of its transactions) follows from the same records here.
-//! Nothing is written that the log would refuse.
+//! The coordinator is the only writer of its log, so it derives the same producer epochs and coordinator epochs from
+//! the records as the log does. It therefore writes nothing that the log would reject.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,11 +13,11 @@ use crate::coordinators::Marker;
 use crate::coordinators::TransactionVersion;
 use crate::producer_ids::Producer;
 
-/// How long a silent producer is remembered, in ms: longer than logs remember it.
+/// How long an idle producer is remembered. This exceeds the logs' default `producer.id.expiration.ms`.
 const REMEMBERED_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 
-/// Says when somebody began to ask the transaction coordinator: void once the producer's
-/// transaction has ended after that.
+/// Marks the start of a verification with the transaction coordinator. It becomes invalid if the producer's transaction
+/// ends afterwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetsGuard {
     loaded_ms: i64,
@@ -34,7 +33,7 @@ struct Known {
     groups: BTreeSet<Arc<str>>,
     /// The number of its last marker.
     ended_at: u64,
-    /// When it was last heard of, in ms since 1970.
+    /// The time of its last offset or marker, in ms since 1970.
     last_ms: i64,
 }
 
@@ -42,9 +41,9 @@ struct Known {
 #[derive(Debug, Default)]
 pub(crate) struct Producers {
     known: BTreeMap<ProducerId, Known>,
-    /// How many markers there were, of all producers.
+    /// The number of markers so far, of all producers.
     markers: u64,
-    /// Tells incarnations of the coordinator apart, in ms of monotonic time.
+    /// The monotonic time of the load, in ms, which distinguishes incarnations of the coordinator.
     loaded_ms: i64,
 }
 
@@ -53,8 +52,8 @@ impl Producers {
         self.loaded_ms = monotonic_ms;
     }
 
-    /// What a producer needs to commit offsets: nothing while its transaction is open here, else a
-    /// guard, and then the transaction coordinator's word.
+    /// Returns `None` if the producer's transaction is already open here. Otherwise returns a guard, and the caller
+    /// must verify the transaction with its coordinator.
     pub(crate) fn begin(&self, producer: Producer) -> Result<Option<OffsetsGuard>, ErrorCode> {
         match self.known.get(&producer.id) {
             Some(known) if producer.epoch < known.epoch => Err(ErrorCode::InvalidProducerEpoch),
@@ -63,7 +62,7 @@ impl Producers {
         }
     }
 
-    /// Whether a producer may commit offsets now, with what [`Producers::begin`] gave it.
+    /// Checks that a producer may commit offsets now. `guard` is the result of [`Producers::begin`].
     pub(crate) fn admit(
         &self,
         producer: Producer,
@@ -77,7 +76,7 @@ impl Producers {
             return Ok(());
         }
         match guard {
-            // Another incarnation gave it; nobody knows what came between.
+            // The guard is another incarnation's, so a marker may have been written since.
             Some(guard) if guard.loaded_ms != self.loaded_ms => Err(ErrorCode::NotCoordinator),
             Some(guard) if known.is_none_or(|known| known.ended_at <= guard.markers) => Ok(()),
             _ => Err(ErrorCode::InvalidTxnState),
@@ -90,7 +89,7 @@ impl Producers {
         known.groups.insert(group.clone());
     }
 
-    /// Whether a marker is to be written; it may be there already.
+    /// Validates a marker. Returns false for a duplicate, which need not be written.
     pub(crate) fn admit_marker(&self, marker: &Marker) -> Result<bool, ErrorCode> {
         let Some(known) = self.known.get(&marker.producer.id) else {
             return Ok(true);
@@ -100,8 +99,8 @@ impl Producers {
         }
         let is_bumped = marker.version == TransactionVersion::EpochBump;
         let (epoch, is_open) = (marker.producer.epoch, !known.groups.is_empty());
-        // In version 2 a marker's epoch is newer than that of its transaction: with the same epoch
-        // it is late, and what is open is the next one.
+        // In version 2, a marker has a higher epoch than its transaction. One with the same epoch is late, and the open
+        // transaction is the next one.
         let is_late = is_bumped && is_open && epoch == known.epoch && epoch != ProducerEpoch::MAX;
         if epoch < known.epoch || is_late {
             return Err(ErrorCode::InvalidProducerEpoch);
@@ -109,7 +108,7 @@ impl Producers {
         Ok(!(is_bumped && !is_open && epoch == known.epoch))
     }
 
-    /// A producer's transaction has ended; the groups with offsets of it.
+    /// Records the end of a producer's transaction, and returns the groups in which it has offsets.
     pub(crate) fn ended(
         &mut self,
         producer: Producer,
@@ -122,13 +121,13 @@ impl Producers {
         let known = self.known_mut(producer, now_ms);
         known.coordinator_epoch = coordinator_epoch;
         if version == TransactionVersion::Classic {
-            // Otherwise the epoch tells the transactions apart, and the next one may be there already.
+            // In version 2 the epoch distinguishes transactions, and the next one may already have its guard.
             known.ended_at = markers;
         }
         std::mem::take(&mut known.groups)
     }
 
-    /// Forgets who was silent for long.
+    /// Forgets idle producers that have no open transaction.
     pub(crate) fn expire(&mut self, now_ms: i64) {
         let since_ms = now_ms.saturating_sub(REMEMBERED_MS);
         self.known.retain(|_, known| !known.groups.is_empty() || known.last_ms > since_ms);
@@ -154,15 +153,15 @@ impl Known {
     }
 }
 
-/// A transaction's offsets, each with its number among all that were written in transactions; none where
-/// something counts that was written behind it.
+/// A transaction's offsets, each with its sequence number among the group's transactional offsets. `None` marks one
+/// that a later record has superseded.
 type Pending = BTreeMap<(Arc<str>, PartitionId), Option<(u64, CommittedOffset)>>;
 
 /// A group's offsets in open transactions, by producer.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct PendingOffsets {
     by_producer: BTreeMap<ProducerId, Pending>,
-    /// How many were written.
+    /// The last sequence number.
     written: u64,
 }
 
@@ -188,7 +187,7 @@ impl PendingOffsets {
         offsets.insert((topic.into(), partition), Some((self.written, value)));
     }
 
-    /// An offset was committed or deleted outside of transactions.
+    /// Supersedes a partition's pending offsets, after a commit or deletion outside a transaction.
     pub(crate) fn supersede(&mut self, topic: &str, partition: PartitionId) {
         self.supersede_before(topic, partition, u64::MAX);
     }
@@ -203,14 +202,13 @@ impl PendingOffsets {
         }
     }
 
-    /// The partitions that have any.
+    /// The partitions with pending offsets.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &(Arc<str>, PartitionId)> {
         self.by_producer.values().flat_map(BTreeMap::keys)
     }
 
-    /// Ends a transaction; the offsets that count from now on, none of one that was aborted. Of two
-    /// transactions' offsets the one written last counts, whichever ends first: it is also the one that
-    /// compaction keeps.
+    /// Ends a transaction, and returns the offsets that take effect: none after an abort. Of two transactions' offsets,
+    /// the one written last wins, whichever ends first, because compaction keeps that one.
     pub(crate) fn end(
         &mut self,
         producer: ProducerId,

@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_too_long_for_the_format_is_refused() {
+    fn a_name_too_long_for_the_format_is_rejected() {
         assert!(group_record(&"g".repeat(40_000), None).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! Which group coordinators run on this node.
+//! Finds the group coordinators that run on this node.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::coordinators::{Marker, coordinator_for};
 use crate::internal_topics::OFFSETS_TOPIC;
 use crate::partition::Route;
 
-/// The group coordinators that run on this node. Written by the broker actor, read by everyone.
+/// The group coordinators that run on this node. Only the broker actor starts and stops them.
 #[derive(Debug)]
 pub struct GroupRouter {
     running: Running<GroupHandle>,
@@ -25,7 +25,7 @@ pub struct GroupRouter {
 }
 
 impl GroupRouter {
-    /// A router without coordinators; those to come are children of `supervisor`.
+    /// Creates an empty router, whose coordinators will be children of `supervisor`.
     pub fn new(
         supervisor: SupervisorHandle,
         config: GroupConfig,
@@ -65,7 +65,7 @@ impl GroupRouter {
     /// Ends a transaction with offsets in a partition of `__consumer_offsets`.
     ///
     /// # Errors
-    /// `NOT_LEADER_OR_FOLLOWER` if its coordinator is not here, or not ready, or nobody knows;
+    /// `NOT_LEADER_OR_FOLLOWER` if the coordinator is on another node or is loading, or if the outcome is unknown;
     /// `TRANSACTION_COORDINATOR_FENCED`, `INVALID_PRODUCER_EPOCH`.
     pub(crate) async fn end_transaction(
         &self,
@@ -83,7 +83,7 @@ impl GroupRouter {
         })
     }
 
-    /// Says that topics were deleted: no group keeps offsets in them.
+    /// Notifies all coordinators of deleted topics, so that they delete the offsets.
     pub fn topics_deleted(&self, topics: &[String]) {
         for (_, coordinator) in self.all() {
             coordinator.topics_deleted(topics.to_vec());

@@ -3,15 +3,11 @@
 //! Methods receive the current time and produce effects: records to append, and replies to send once those records and
 //! all earlier ones are committed. [`Groups::apply`] rebuilds the groups from the records alone.
 //!
-//! The operations that every kind of group has. A group is of one kind at a time: it is classic unless it has a
-//! [`ManagedGroup`].
+//! A group is of one kind at a time: it is classic unless it has a [`ManagedGroup`]. Only a group without members can
+//! be deleted. Each group's estimated memory is charged to the node's limit, which restricts new groups and members.
 //!
-//! The rules for a group whose positions a mirror copies from another cluster.
-//!
-//! Until the group is promoted, only the mirror may write to it. Applications get `COORDINATOR_LOAD_IN_PROGRESS`,
-//! which every client retries.
-//!
-//! Charges the estimated memory of each group to the node's limit, and rejects new groups and members above it.
+//! Until a mirrored group is promoted, only the mirror may write to it. Applications get
+//! `COORDINATOR_LOAD_IN_PROGRESS`, which every client retries.
 
 mod checks;
 mod offsets;
@@ -51,9 +47,9 @@ pub use offsets::GroupProgress;
 
 /// The maximum length of a group id in the record format.
 const GROUP_ID_MAX_BYTES: usize = i16::MAX as usize;
-/// What a group takes without its records.
+/// The memory of a group without its records.
 const GROUP_BYTES: u64 = 2_560;
-/// What the first nodes of the maps of members take in addition.
+/// The additional memory of the first nodes of the member maps.
 const MEMBERSHIP_BYTES: u64 = 5_120;
 
 /// A group with its offsets.

@@ -1,28 +1,27 @@
 //! One queue of deadlines for all groups of a coordinator.
 //!
-//! A deadline that moves later costs nothing: the queue keeps the earlier entry and looks again
-//! when that one is due. So a heartbeat touches no queue, and an idle group has no entry but those
-//! of its members' sessions.
+//! Postponing a deadline does not touch the queue: the earlier entry stays, and is requeued when it is due. Heartbeats
+//! are therefore cheap, and an idle group has entries only for its members' sessions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a queue entry is about.
+/// The purpose of a timer.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TimerKind {
     /// The join phase ends, or is extended.
     Rebalance,
-    /// Members that did not ask for their assignment are expelled.
+    /// Members that have not sent SyncGroup are removed.
     Sync,
     /// A member's session.
     Session(Arc<str>),
-    /// A member id that was given out and not used.
+    /// A pending member id expires.
     Pending(Arc<str>),
     /// A member of a consumer group has to take the next step.
     Step(Arc<str>),
 }
 
-/// A queue entry's name: the group and what in it.
+/// Identifies a timer by its group and its purpose.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimerKey {
     pub(crate) group: Arc<str>,
@@ -38,7 +37,7 @@ pub(crate) struct Deadline {
 }
 
 impl Deadline {
-    /// Whether there is one.
+    /// Whether the deadline is set.
     pub(crate) fn is_set(&self) -> bool {
         self.at_ms.is_some()
     }
@@ -72,7 +71,7 @@ impl Timers {
         }
     }
 
-    /// Forgets `deadline`; its entry is found to mean nothing when it is due.
+    /// Clears `deadline`. Its entry stays in the queue, and is ignored when it is due.
     pub(crate) fn clear(deadline: &mut Deadline) {
         deadline.at_ms = None;
     }
@@ -111,12 +110,12 @@ impl Timers {
         }
     }
 
-    /// When to look again.
+    /// The time of the earliest entry.
     pub(crate) fn next_ms(&self) -> Option<i64> {
         self.queue.first().map(|(at_ms, _)| *at_ms)
     }
 
-    /// How many entries there are.
+    /// The number of entries.
     pub(crate) fn len(&self) -> usize {
         self.queue.len()
     }

@@ -1,4 +1,4 @@
-//! What the coordinator's mailbox holds.
+//! The transaction coordinator's mailbox messages.
 
 use std::sync::Arc;
 
@@ -19,13 +19,13 @@ pub struct TransactionMessage(pub(super) Command);
 
 impl ractor::Message for TransactionMessage {}
 
-/// Where an answer goes.
+/// The port for a reply.
 pub(super) type Port<T> = RpcReplyPort<Result<T, ErrorCode>>;
 
-/// The vocabulary. The last five are the actor's own.
+/// The actor sends `Loaded` and the later variants to itself.
 #[derive(Debug)]
 pub(super) enum Command {
-    /// InitProducerId. The id is a fresh one, if the request was here before and wants it.
+    /// InitProducerId, with an unused producer id if an earlier attempt needed one.
     Init(InitRequest, Option<ProducerId>, Port<Producer>),
     /// AddPartitionsToTxn.
     Add(AddRequest, Port<Vec<TopicPartition>>),
@@ -39,7 +39,7 @@ pub(super) enum Command {
     Configure(TransactionConfig),
     /// The log was read.
     Loaded(Result<Box<Transactions>, CoordinatorLogError>),
-    /// Append what was decided.
+    /// Append the staged records.
     Flush,
     /// An append is committed, or failed.
     Committed(Appended),
@@ -52,8 +52,8 @@ pub(super) enum Command {
 }
 
 impl Command {
-    /// Whether it comes to nothing without a record. Decisions that cannot be written yet are kept, so it is
-    /// better refused than kept each time that it is tried again.
+    /// Whether the request needs an append. It is rejected while the log cannot commit, or each retry would add to the
+    /// staged decisions.
     pub(super) fn must_write(&self) -> bool {
         match self {
             Self::Init(..) | Self::End(..) => true,
@@ -62,7 +62,7 @@ impl Command {
         }
     }
 
-    /// Answers a request that has to write with an error; does nothing for all else.
+    /// Fails a request that can write. Does nothing for other messages.
     pub(super) fn refuse(self, error: ErrorCode) {
         match self {
             Self::Init(_, _, port) | Self::End(_, _, port) => drop(port.send(Err(error))),

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use odeon_kernel::Limit;
 
-/// What a broker's configuration says about transactions. The field docs name Kafka's settings.
+/// The broker settings for transactions. Each field names its property.
 #[derive(Debug, Clone)]
 pub struct TransactionConfig {
-    /// `transaction.max.timeout.ms`: the longest time-out that a producer may ask for.
+    /// `transaction.max.timeout.ms`: the longest timeout that a producer may request.
     pub max_timeout_ms: i32,
     /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`.
     pub abort_check_interval_ms: i64,
@@ -15,7 +15,7 @@ pub struct TransactionConfig {
     pub id_expiration_ms: i64,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
     pub expiration_check_interval_ms: i64,
-    /// `request.timeout.ms`: how long an answer may wait for what it is about to be committed.
+    /// `request.timeout.ms`: how long a reply may wait for its records to be committed.
     pub request_timeout: Duration,
     /// The largest batch that the log of `__transaction_state` takes (`max.message.bytes`), in bytes.
     pub max_batch_bytes: usize,
@@ -25,7 +25,7 @@ pub struct TransactionConfig {
     pub producer_limit: Limit,
 }
 
-/// More than a batch's header and the change from an open transaction to an ending one take, in bytes.
+/// An upper bound on a batch's header plus the growth of a transaction's record when it is prepared.
 const BATCH_OVERHEAD_BYTES: usize = 256;
 
 impl TransactionConfig {

@@ -1,14 +1,14 @@
-//! A record of `__transaction_state` in words, for people who look into its log.
+//! Formats the records of `__transaction_state` for log dumps.
 
 use bytes::Bytes;
 use odeon_schema::DecodeError;
 
 use super::record::decode;
 
-/// What a record says; none for kinds that this version does not know.
+/// Describes a record, or returns `None` if its type is unknown.
 ///
 /// # Errors
-/// Key or value are not in the format that their versions name.
+/// The key or the value is malformed.
 pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<String>, DecodeError> {
     let text = decode(key, value)?.map(|(id, transaction)| match transaction {
         None => format!("transactionalId={id}: deleted"),

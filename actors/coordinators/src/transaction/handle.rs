@@ -1,4 +1,4 @@
-//! What others hold of a TransactionCoordinator.
+//! The typed interface to a TransactionCoordinator.
 
 use std::time::Duration;
 
@@ -11,13 +11,11 @@ use super::message::*;
 use crate::coordinators::running::Coordinator;
 use crate::producer_ids::Producer;
 
-/// A replaceable handle: it reaches whichever incarnation of the coordinator runs now. Cheap to
-/// clone.
+/// A handle to a coordinator. It is cheap to clone, and stays valid across restarts.
 ///
-/// Where no coordinator runs, or it does not answer within `request.timeout.ms`, the answer is
-/// `COORDINATOR_NOT_AVAILABLE`: what was asked may have been done or not. While it reads its log
-/// the answer is `COORDINATOR_LOAD_IN_PROGRESS`. All methods are cancel safe: what was asked is done
-/// without anybody who hears the answer.
+/// If no coordinator runs, or it does not reply within `request.timeout.ms`, a method returns
+/// `COORDINATOR_NOT_AVAILABLE`, and the outcome is unknown. During the log's replay it returns
+/// `COORDINATOR_LOAD_IN_PROGRESS`. All methods are cancel safe: a request that was sent still takes effect.
 #[derive(Debug, Clone)]
 pub struct TransactionHandle {
     slot: Slot<TransactionMessage>,
@@ -29,7 +27,7 @@ impl TransactionHandle {
         Self { slot, limit }
     }
 
-    /// InitProducerId: takes a transactional id over.
+    /// InitProducerId, which fences the id's earlier producers.
     ///
     /// # Errors
     /// `CONCURRENT_TRANSACTIONS` while the last transaction ends, and the codes of
@@ -38,7 +36,7 @@ impl TransactionHandle {
         self.ask(|port| Command::Init(request, None, port)).await
     }
 
-    /// AddPartitionsToTxn. Which partitions are not in the transaction, if it was only asked.
+    /// AddPartitionsToTxn. With `verify_only`, returns the partitions that are not in the transaction.
     ///
     /// # Errors
     /// The code for all partitions.
@@ -46,8 +44,8 @@ impl TransactionHandle {
         self.ask(|port| Command::Add(request, port)).await
     }
 
-    /// EndTxn: answers once it is certain how the transaction ends; its markers follow. The producer
-    /// as it goes on, none in version 1.
+    /// EndTxn. Returns once the outcome is committed to the log, without waiting for the markers. The result is the
+    /// producer's next id and epoch, or [`Producer::NONE`] in version 1.
     ///
     /// # Errors
     /// The codes of [`super::Transactions::end`].
@@ -66,7 +64,7 @@ impl TransactionHandle {
     /// ListTransactions: those of this coordinator.
     ///
     /// # Errors
-    /// The code for the whole answer.
+    /// An error that applies to the whole response.
     pub async fn list(&self, filter: ListFilter) -> Result<Vec<ListedTransaction>, ErrorCode> {
         self.ask(|port| Command::List(filter, port)).await
     }

@@ -1,12 +1,12 @@
-//! The records that end a transaction in its partitions, written where those are led.
+//! Writes a transaction's markers on the leaders of its partitions.
 //!
 //! ```text
 //! ending --> by leader --> this node: the PartitionLeader, or the GroupCoordinator of __consumer_offsets
 //!                      `-> others:    the mesh, service "transaction-markers", to the same
-//!        <-- not written, or nobody knows: again, with whoever leads then
+//!        <-- failed, or outcome unknown: retry with the current leader
 //! ```
 //!
-//! A marker that is written twice does no harm, so all that is not certain is done again.
+//! A duplicate marker is harmless, so every write with an unknown outcome is retried.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::producer_ids::Producer;
 
 /// The service's name in the mesh.
 const SERVICE: &str = "transaction-markers";
-/// Partitions of one call: their names fit in a message.
+/// The maximum number of partitions in one call, so that their names fit in a mesh message.
 const PARTITIONS_PER_CALL: usize = 1_000;
 /// How long a call may take: the in-sync replicas must have the marker.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -43,17 +43,17 @@ static ENDING: StallKind = StallKind {
 /// Writes markers on this node, and through the others. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct MarkerWriter {
-    /// The way to the other nodes.
+    /// The connection to the other nodes.
     pub mesh: Arc<dyn Mesh>,
-    /// Who leads what.
+    /// The metadata, for finding leaders.
     pub image: Watch<MetadataImage>,
-    /// What is led here.
+    /// The partitions that this node leads.
     pub routing: Arc<RoutingTable>,
-    /// Who writes to `__consumer_offsets` here.
+    /// This node's group coordinators, which write the markers of `__consumer_offsets`.
     pub groups: Arc<GroupRouter>,
     /// Where markers that keep failing are reported.
     pub stalls: Stalls,
-    /// Time.
+    /// The clock for timeouts and backoffs.
     pub clock: SharedClock,
 }
 
@@ -67,16 +67,15 @@ impl MarkerWriter {
         });
     }
 
-    /// Writes a marker to partitions that are led here; what became of each, in their order.
-    /// `NOT_LEADER_OR_FOLLOWER` also if nobody knows.
+    /// Writes a marker to partitions that this node leads, and returns their results in order. `NOT_LEADER_OR_FOLLOWER`
+    /// can also mean that the outcome is unknown.
     pub async fn write_here(&self, marker: &Marker) -> Vec<ErrorCode> {
         let image = self.image.get();
         let writing = marker
             .partitions
             .iter()
             .map(|(topic, partition)| self.write_one(&image, marker, topic, *partition));
-        // One whose replicas do not follow shall not hold up the others, nor have the caller give up. It may be
-        // written all the same.
+        // A partition with stalled followers must not make the whole call time out. Its marker may still be written.
         let writing = writing.map(|one| clock::timeout(&*self.clock, DEADLINE / 2, one));
         let written = join_all(writing).await.into_iter();
         let code = |written| match written {
@@ -113,7 +112,7 @@ impl MarkerWriter {
         appended.map(|_| ()).map_err(|error| error.code)
     }
 
-    /// Writes a transaction's markers wherever its partitions are led, until each has one or is gone.
+    /// Writes a transaction's markers, and retries until each partition has one or is deleted.
     pub async fn write_all(self, ending: Ending, coordinator_epoch: LeaderEpoch) {
         let mut left = ending.partitions.clone();
         let mut backoff = BACKOFF;
@@ -140,8 +139,8 @@ impl MarkerWriter {
         let image = self.image.get();
         let mut leaders: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
         for one in partitions {
-            // Of a partition that is gone nothing is left to end: the coordinator knew it when it
-            // was added, and metadata never goes back.
+            // An unknown partition was deleted and needs no marker: the coordinator knew it when it was added, and
+            // metadata never goes back.
             if let Some(found) = image.partition(&one.topic, one.partition) {
                 leaders.entry(found.leader).or_default().push(one);
             }
@@ -182,11 +181,11 @@ impl MarkerWriter {
     }
 }
 
-/// Whether a partition needs no marker any more.
+/// Whether this result ends the retries for a partition.
 fn is_done(ending: &Ending, partition: &TopicPartition, code: ErrorCode) -> bool {
     match code {
         ErrorCode::None => true,
-        // Somebody has written with a newer epoch, which nobody gets before this transaction's end.
+        // The partition has seen a newer epoch, which no producer can use before this transaction has ended.
         ErrorCode::InvalidProducerEpoch => {
             tracing::warn!(
                 transactional_id = &*ending.transactional_id,

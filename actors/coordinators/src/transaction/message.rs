@@ -1,6 +1,4 @@
-//! What may be asked of a transaction coordinator, and what it answers.
-//!
-//! These are the words of Kafka's transaction requests without their versions.
+//! The transaction coordinator's requests and replies, without API versions.
 
 use std::sync::Arc;
 
@@ -10,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::coordinators::TransactionVersion;
 use crate::producer_ids::Producer;
 
-/// Where a transactional id stands. The numbers are those of Kafka's records.
+/// The state of a transactional id. The numbers are those of Kafka's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TransactionState {
     /// Its producer is known and has no transaction yet.
@@ -25,14 +23,14 @@ pub enum TransactionState {
     CompleteCommit = 4,
     /// It is aborted in all its partitions.
     CompleteAbort = 5,
-    /// The id is being forgotten. Kafka's name, never a state here: a decision forgets at once.
+    /// The id is being deleted. Only Kafka enters this state; Odeon deletes an id in one decision.
     Dead = 6,
-    /// A producer is being fenced. Kafka's name, never a state here: a decision fences at once.
+    /// A producer is being fenced. Only Kafka enters this state; Odeon fences in one decision.
     PrepareEpochFence = 7,
 }
 
 impl TransactionState {
-    /// All of them.
+    /// All states.
     pub const ALL: [Self; 8] = [
         Self::Empty,
         Self::Ongoing,
@@ -58,33 +56,33 @@ impl TransactionState {
         }
     }
 
-    /// Whether it is decided how the transaction ends, and not done everywhere.
+    /// Whether a commit or abort is prepared, but not yet complete in all partitions.
     pub const fn is_ending(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 }
 
-/// InitProducerId with a transactional id: takes the id over.
+/// InitProducerId with a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitRequest {
-    /// The id.
+    /// The transactional id.
     pub transactional_id: String,
     /// How long a transaction may take, in ms.
     pub timeout_ms: i32,
-    /// Who asks, if it had the id already and wants a newer epoch (KIP-360).
+    /// The sender's current id and epoch, if it requests an epoch bump (KIP-360).
     pub producer: Option<Producer>,
 }
 
-/// Takes partitions into a transaction, or asks whether they are in it.
+/// Adds partitions to a transaction, or verifies that they are in it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddRequest {
-    /// The id.
+    /// The transactional id.
     pub transactional_id: String,
-    /// Who asks.
+    /// The sender's producer id and epoch.
     pub producer: Producer,
     /// The partitions.
     pub partitions: Vec<(Arc<str>, PartitionId)>,
-    /// Only ask.
+    /// Whether to verify the partitions without adding them.
     pub verify_only: bool,
     /// The version that the producer follows.
     pub version: TransactionVersion,
@@ -93,9 +91,9 @@ pub struct AddRequest {
 /// EndTxn.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndRequest {
-    /// The id.
+    /// The transactional id.
     pub transactional_id: String,
-    /// Who asks.
+    /// The sender's producer id and epoch.
     pub producer: Producer,
     /// Commit, or abort.
     pub commit: bool,
@@ -103,10 +101,10 @@ pub struct EndRequest {
     pub version: TransactionVersion,
 }
 
-/// A transaction whose end is decided: markers are to be written.
+/// A prepared transaction, whose markers must be written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ending {
-    /// The id.
+    /// The transactional id.
     pub transactional_id: Arc<str>,
     /// The producer as the markers name it.
     pub producer: Producer,
@@ -114,14 +112,14 @@ pub struct Ending {
     pub commit: bool,
     /// The version that the transaction follows.
     pub version: TransactionVersion,
-    /// Where markers are to be written.
+    /// The partitions that need a marker.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// A transactional id as administrators see it.
+/// A transactional id in the response to DescribeTransactions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedTransaction {
-    /// Where it stands.
+    /// Its state.
     pub state: TransactionState,
     /// Its producer.
     pub producer: Producer,
@@ -147,10 +145,10 @@ pub struct ListFilter {
 /// A transactional id in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedTransaction {
-    /// The id.
+    /// The transactional id.
     pub transactional_id: Arc<str>,
     /// Its producer's id.
     pub producer_id: i64,
-    /// Where it stands.
+    /// Its state.
     pub state: TransactionState,
 }

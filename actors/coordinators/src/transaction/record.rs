@@ -23,8 +23,7 @@ use crate::producer_ids::Producer;
 
 const VALUE_VERSION: i16 = 1;
 
-/// The bytes of a record that says how an id stands, or that it is forgotten; none if a name is
-/// longer than the format allows.
+/// Encodes an id's state, or its tombstone. Returns `None` if a name is too long for the format.
 pub(super) fn encode(id: &str, transaction: Option<&Transaction>) -> Option<CoordinatorRecord> {
     let key = TransactionLogKey { transactional_id: id.to_owned() };
     let value = transaction.map(value_of);
@@ -59,7 +58,7 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
     }
 }
 
-/// A record's meaning: an id and how it stands, or none if it is forgotten.
+/// A decoded record: an id and its state, which is `None` for a tombstone.
 type Meaning = (Arc<str>, Option<Transaction>);
 
 /// Reads a record; none if its key is of a kind that this coordinator does not know.

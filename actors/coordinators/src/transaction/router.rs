@@ -1,4 +1,4 @@
-//! Which transaction coordinators run on this node, and the way to the others.
+//! Routes requests to the transaction coordinators on this node and on others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::partition::Route;
 
 /// The service's name in the mesh.
 const SERVICE: &str = "transaction-partitions";
-/// How long another node's coordinator may take to write partitions down.
+/// How long another node's coordinator may take to add partitions.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// The transaction coordinators that run on this node. Written by the broker actor, read by everyone.
+/// The transaction coordinators that run on this node. Only the broker actor starts and stops them.
 #[derive(Debug)]
 pub struct TransactionRouter {
     running: Running<TransactionHandle>,
@@ -32,7 +32,7 @@ pub struct TransactionRouter {
 }
 
 impl TransactionRouter {
-    /// A router without coordinators; those to come are children of `supervisor`.
+    /// Creates an empty router, whose coordinators will be children of `supervisor`.
     pub fn new(
         supervisor: SupervisorHandle,
         config: TransactionConfig,
@@ -46,7 +46,7 @@ impl TransactionRouter {
         }
     }
 
-    /// Lets other nodes ask the coordinators here, and have markers written here.
+    /// Registers the mesh services through which other nodes add partitions and write markers.
     pub fn serve(self: &Arc<Self>) {
         let router = self.clone();
         odeon_mesh::serve(
@@ -64,7 +64,7 @@ impl TransactionRouter {
         self.markers().serve();
     }
 
-    /// Who writes the markers that end transactions.
+    /// The writer of transaction markers.
     pub fn markers(&self) -> &MarkerWriter {
         &self.cluster.markers
     }
@@ -84,9 +84,9 @@ impl TransactionRouter {
         self.running.all()
     }
 
-    /// AddPartitionsToTxn with the coordinator wherever it is: for partitions' leaders, which must
-    /// know that a transaction is open before they take its first record. Which partitions are not in
-    /// it, if it was only asked.
+    /// Sends AddPartitionsToTxn to the coordinator on any node. A partition's leader must know that a transaction is
+    /// open before it accepts the first record. With `verify_only`, returns the partitions that are not in the
+    /// transaction.
     ///
     /// # Errors
     /// The code for all partitions.
@@ -124,7 +124,7 @@ impl TransactionRouter {
         self.coordinator(&request.transactional_id)?.add(request).await
     }
 
-    /// The partition that a transactional id lives in, and who leads it.
+    /// The partition of `__transaction_state` for a transactional id, and its leader.
     fn place(&self, id: &str) -> Result<(PartitionId, NodeId), ErrorCode> {
         let image = self.image().get();
         let topic = image.topic(TRANSACTIONS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;

@@ -3,7 +3,7 @@
 //! Methods receive the current time and produce effects: records to append, and markers to write once those records and
 //! all earlier ones are committed. [`Transactions::apply`] rebuilds the state from the records alone.
 //!
-//! Which replies must wait until the coordinator has confirmed that it still leads.
+//! Some replies must wait until the coordinator has confirmed that it still leads.
 //!
 //! A paused or partitioned coordinator does not know that it was replaced, and its producers continue with its
 //! successor. A decision that writes a record is safe, because that append fails. One that writes nothing could fence a

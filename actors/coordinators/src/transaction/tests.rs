@@ -1,4 +1,4 @@
-//! The pure state: tables, stories and properties; then the actor over a log in memory.
+//! Scenario and property tests of the pure state, and tests of the actor with an in-memory log.
 
 mod actor;
 mod epochs;

@@ -301,7 +301,7 @@ impl Decisions {
         Ok(())
     }
 
-    /// AssignReplicasToDirs. What the broker does not hold any more is left out.
+    /// AssignReplicasToDirs (KIP-858). Replicas that the broker no longer has are ignored.
     /// Kafka: `ReplicationControlManager.handleAssignReplicasToDirs`.
     pub(in crate::controller) fn assign_directories(
         &self,
@@ -326,7 +326,7 @@ impl Decisions {
                 .is_some_and(|t| self.election_scope(&image, &t.name) == ElectionScope::Unclean);
             let is_harmless = current.has_leader() || current.replicas.len() == 1;
             if !is_harmless && !may_lose && !is_there(known) {
-                // It began anew on another disk. An election would take it for one that holds everything.
+                // The replica was recreated on another disk. An election would mistake its log for a complete one.
                 continue;
             }
             let held = current.replicas.iter().zip(&current.directories);
@@ -347,11 +347,11 @@ impl Decisions {
             }
         }
         if draft.records.len() > before {
-            // Where nobody could lead because the metadata had it in another directory, it can now.
+            // A replica that the metadata had in an offline directory can now be elected.
             self.follow_broker(draft, BrokerChange::Joins(id));
         }
         if !failed.is_empty() {
-            // It failed before its broker could say what was in it.
+            // The directory failed before the broker had reported these replicas.
             self.follow_broker(draft, BrokerChange::LosesDirectories(id, &failed));
         }
         Ok(())

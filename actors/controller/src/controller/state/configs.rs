@@ -1,8 +1,7 @@
 //! Decides IncrementalAlterConfigs and AlterConfigs. Kafka: `ConfigurationControlManager`.
 //!
 //! A resource's resulting configs are validated as a whole before any record is written, so its change is atomic.
-//!
-//! Reports the configs without effect that are set at run time, and rejects those about security.
+//! Configs without effect are reported, or rejected if they concern security.
 
 use std::collections::HashSet;
 

@@ -3,11 +3,8 @@
 //! A broker leaves every ISR when it registers, so a leader's in-sync followers have been running since they caught up
 //! and can be elected immediately. Any other election goes through `log_reports`.
 //!
-//! Leaders go back to where they belong, now and then. Kafka: `maybeBalancePartitionLeaders`.
-//!
-//! Takes partitions away from a broker that reports a hanging disk.
-//!
-//! Invariant: a partition loses its leader through this only if another eligible replica is live.
+//! Preferred leaders are restored periodically (Kafka: `maybeBalancePartitionLeaders`). A broker that reports a hanging
+//! disk loses a leadership only if another eligible replica is live.
 
 use std::sync::Arc;
 
@@ -29,7 +26,7 @@ use crate::restrictions::{Condition, is_tiered, without_store};
 
 /// The config that lets any replica lead.
 const UNCLEAN: &str = "unclean.leader.election.enable";
-/// The most leaders that one look moves; the next look comes at once if there are more.
+/// The maximum number of leaders that one check moves. If more remain, the next check follows immediately.
 const MAX_MOVES: usize = 1_000;
 
 /// A change in a broker's availability.

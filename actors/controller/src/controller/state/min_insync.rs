@@ -1,8 +1,7 @@
 //! `min.insync.replicas` under eligible leader replicas (KIP-966).
 //!
-//! Who left an ISR may lead as long as the high watermark stands still, which follows from this
-//! config. So leaders and controllers have to agree on it, and whoever changes it decides anew who is
-//! eligible.
+//! A replica that left the ISR can lead only while the high watermark has not advanced, which depends on this config.
+//! Leaders and controllers must therefore agree on its value, and each change recomputes the ELR.
 
 use std::sync::Arc;
 
@@ -16,7 +15,7 @@ use crate::controller::message::Refusal;
 
 const KEY: &str = "min.insync.replicas";
 
-/// Sets it for the whole cluster, and for no single broker.
+/// Ensures that the config has a cluster-wide value, and removes the values of single brokers.
 pub(super) fn agree(draft: &mut Draft, properties: &ConfigMap) {
     let record = |of: &ConfigResource, value| ConfigRecord {
         resource_type: of.kind.code(),
@@ -38,7 +37,7 @@ pub(super) fn agree(draft: &mut Draft, properties: &ConfigMap) {
     removed.into_iter().for_each(|record| draft.push(record));
 }
 
-/// Refuses a change that would undo [`agree`].
+/// Rejects a change that would undo [`agree`].
 pub(super) fn check(
     image: &MetadataImage,
     resource: &ConfigResource,

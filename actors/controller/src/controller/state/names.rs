@@ -7,7 +7,7 @@ pub use odeon_model::{check_topic_name, topic_name_problem};
 use crate::controller::message::Refusal;
 use crate::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
-/// The name of Kafka's metadata topic, which nobody may create.
+/// The reserved name of Kafka's metadata topic.
 pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// Rejects a name that a new topic cannot have.

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_stand_in_different_racks_where_that_can_be() {
+    fn replicas_are_in_different_racks_where_possible() {
         let brokers =
             [(0, "a", false), (1, "a", false), (2, "b", false), (3, "b", false), (4, "c", false)];
         for start in 0..5 {
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_brokers_are_refused() {
+    fn too_few_brokers_are_rejected() {
         assert!(place(&cluster(&[]), 1, 1, 0).unwrap_err().contains("only 0 broker(s)"));
         let fenced = cluster(&[(0, "", true)]);
         assert_eq!(

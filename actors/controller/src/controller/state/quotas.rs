@@ -12,11 +12,11 @@ use odeon_schema::metadata::client_quota_record::EntityData;
 use super::{Decisions, Draft};
 use crate::controller::message::{QuotaAlteration, Refusal};
 
-/// The only quota of addresses, and no other entity's.
+/// The only quota of an `ip` entity. Other entities cannot have it.
 const CONNECTION_RATE: &str = "connection_creation_rate";
 
 impl Decisions {
-    /// Changes client quotas; each entity for itself.
+    /// Changes client quotas. Each entity succeeds or fails separately.
     pub(in crate::controller) fn alter_quotas(
         draft: &mut Draft,
         mut alterations: Vec<QuotaAlteration>,
@@ -64,14 +64,14 @@ fn check(alteration: &QuotaAlteration) -> Result<(), Refusal> {
             (Some(def), Some(value)) => validate_quota(def, *value)
                 .map_err(|error| Refusal::new(error.code, error.message))?,
             (None, Some(_)) => return invalid("The quota name is not valid for this entity"),
-            // What is not there need not be removed.
+            // Removing a quota that is not set is no error.
             (_, None) => {}
         }
     }
     Ok(())
 }
 
-/// Whether a legal entity is an address.
+/// Validates an entity, and returns whether it is an IP address.
 fn check_entity(entity: &QuotaEntity) -> Result<bool, Refusal> {
     if entity.is_empty() {
         return invalid("The entity must have at least one entity type");
@@ -103,7 +103,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<bool, Refusal> {
     }
 }
 
-/// The records from what is set to what shall be.
+/// Writes a record for each quota whose value changes.
 fn write(draft: &mut Draft, alteration: &QuotaAlteration) {
     for (key, value) in &alteration.quotas {
         if draft.image.quota(&alteration.entity, key) == *value {

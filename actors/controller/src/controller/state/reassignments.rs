@@ -1,10 +1,8 @@
-//! Replicas move to other brokers (KIP-455): new ones are added first, and when all of them are in
-//! sync the old ones go. Kafka: `PartitionReassignmentReplicas`, `PartitionReassignmentRevert`.
+//! Reassigns replicas (KIP-455): the new ones are added first, and the old ones are removed once all new ones are in
+//! sync. Kafka: `PartitionReassignmentReplicas`, `PartitionReassignmentRevert`.
 //!
-//! Carries out the Balancer's requests as ordinary reassignments.
-//!
-//! A request is rejected if its partition has changed since the Balancer looked at it, so it never replaces an
-//! operator's reassignment.
+//! The Balancer's requests become ordinary reassignments. One is rejected if its partition has changed since the
+//! Balancer planned it, so it never replaces an operator's reassignment.
 
 use odeon_metadata::{MetadataImage, PartitionImage, ReplicaChanges, TopicImage};
 use odeon_model::{ErrorCode, NodeId, Uuid};
@@ -15,7 +13,7 @@ use super::{Decisions, Draft};
 use crate::balancer_moves::{self, BalancerRequest, Move, Step};
 use crate::controller::message::{Election, Reassignment, Refusal};
 
-/// Who holds a partition, and who comes and goes.
+/// A partition's replicas, including those that are being added or removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Assignment {
     /// All replicas with their directories: those to be first, then those that will go.
@@ -218,7 +216,7 @@ impl Decisions {
     }
 }
 
-/// Refuses another number of replicas than there will be anyway.
+/// Rejects a target that changes the replication factor.
 fn check_factor(current: &PartitionImage, target: &[NodeId]) -> Result<(), Refusal> {
     let replicas = current.replicas.iter();
     let stay = replicas.filter(|id| !current.removing_replicas.contains(id));

@@ -1,23 +1,23 @@
-//! Who was heard of when. Not replicated: a new controller gives everybody a whole session.
+//! The brokers' heartbeat sessions. They are not replicated: a new controller starts a new session for every broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use odeon_model::{BrokerEpoch, NodeId};
 
-/// What is known of one registration.
+/// The session of one registration.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Session {
     epoch: BrokerEpoch,
     last_contact: Duration,
-    /// Whether the broker itself was heard under this controller.
+    /// Whether the broker has contacted this controller.
     has_contacted: bool,
-    /// The broker must have applied the metadata up to here to be unfenced: where the log stood
-    /// when it was first heard, which is behind its own registration.
+    /// The metadata index that the broker must apply before it is unfenced. It is the committed index at its first
+    /// heartbeat, which includes its own registration.
     catch_up_index: Option<u64>,
-    /// What it last said it had applied.
+    /// The applied metadata index in the broker's last heartbeat.
     metadata_index: u64,
-    /// All others must have applied the metadata up to here before it may stop.
+    /// The metadata index that all other active brokers must apply before this one may stop.
     pub(super) shutdown_index: Option<u64>,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// Starts a session for a broker that is known but was not heard yet.
+    /// Starts a session for a registered broker that has not contacted this controller yet.
     pub(super) fn expect(&mut self, id: NodeId, epoch: BrokerEpoch, now: Duration) {
         let session = Session {
             epoch,
@@ -41,7 +41,7 @@ impl Sessions {
         self.by_broker.insert(id, session);
     }
 
-    /// Counts a broker's silence from then on.
+    /// Sets the time from which a broker's session timeout counts.
     pub(super) fn set_last_contact(&mut self, id: NodeId, since: Duration) {
         if let Some(session) = self.by_broker.get_mut(&id) {
             session.last_contact = since;
@@ -56,7 +56,7 @@ impl Sessions {
         }
     }
 
-    /// Notes a heartbeat and says whether the broker has applied its own registration.
+    /// Records a heartbeat, and returns whether the broker has applied its own registration.
     pub(super) fn heartbeat(
         &mut self,
         id: NodeId,
@@ -77,14 +77,14 @@ impl Sessions {
         metadata_index >= *session.catch_up_index.get_or_insert(committed_index)
     }
 
-    /// Gives everybody this much more time: the controller itself was not there to listen.
+    /// Extends all sessions, because the controller was stalled and could not receive heartbeats.
     pub(super) fn extend(&mut self, by: Duration, now: Duration) {
         for session in self.by_broker.values_mut() {
             session.last_contact = session.last_contact.saturating_add(by).min(now);
         }
     }
 
-    /// Whether the broker was heard, under this epoch, within its session.
+    /// Whether the broker has contacted this controller with this epoch within the timeout.
     pub(super) fn is_live(
         &self,
         id: NodeId,
@@ -99,7 +99,7 @@ impl Sessions {
         })
     }
 
-    /// Whether the broker has been silent for a whole session. One without a session has not been.
+    /// Whether the broker has a session that has timed out.
     pub(super) fn is_expired(&self, id: NodeId, now: Duration, timeout: Duration) -> bool {
         self.by_broker
             .get(&id)
@@ -110,12 +110,12 @@ impl Sessions {
         self.by_broker.get_mut(&id)
     }
 
-    /// What a broker said it had applied.
+    /// The applied metadata index that a broker last reported.
     pub(super) fn metadata_index(&self, id: NodeId) -> u64 {
         self.by_broker.get(&id).map_or(0, |session| session.metadata_index)
     }
 
-    /// Ends a session: what is silent from now on is not missed, and a successor is welcome.
+    /// Ends a session, so that it cannot expire and another process can register with the broker's id.
     pub(super) fn forget(&mut self, id: NodeId) {
         self.by_broker.remove(&id);
     }

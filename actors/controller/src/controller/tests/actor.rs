@@ -189,7 +189,7 @@ async fn concurrent_commands_are_batched_and_acknowledged_in_order() {
 }
 
 #[tokio::test]
-async fn a_change_larger_than_an_entry_takes_effect_at_once() {
+async fn a_change_larger_than_an_entry_is_atomic() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), 1).await;
     node.lead().await;
@@ -216,7 +216,7 @@ async fn a_change_larger_than_an_entry_takes_effect_at_once() {
 }
 
 #[tokio::test]
-async fn without_a_majority_nobody_is_the_controller() {
+async fn no_controller_is_active_without_a_majority() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), 3).await;
     let topics = vec![NewTopic::automatic("t", None)];

@@ -17,7 +17,7 @@ fn a_broker_is_unfenced_only_after_it_has_applied_its_own_registration() {
 }
 
 #[test]
-fn a_second_process_with_the_same_id_is_refused_while_the_first_lives() {
+fn a_duplicate_broker_id_is_rejected_while_the_first_session_is_live() {
     let mut cluster = Cluster::of(1);
     let refusal = cluster.register(1, 9).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::DuplicateBrokerRegistration);
@@ -34,7 +34,7 @@ fn the_same_process_may_register_again_and_keeps_its_epoch() {
 }
 
 #[test]
-fn a_new_controller_accepts_a_restarted_broker_that_it_never_heard() {
+fn a_new_controller_accepts_a_restarted_broker_without_waiting_for_its_old_session() {
     let mut cluster = Cluster::of(1);
     let settings = ControllerSettings::new(Arc::default());
     cluster.decisions = Decisions::new(settings, &cluster.image, Rng::from_seed(1), cluster.now);
@@ -84,7 +84,7 @@ fn a_new_incarnation_raises_the_epoch_of_every_partition_that_the_broker_led() {
 }
 
 #[test]
-fn a_silent_broker_is_fenced_and_its_leaders_move() {
+fn a_broker_without_heartbeats_is_fenced_and_its_leaders_move() {
     let mut cluster = Cluster::of(2);
     cluster.create_on("t", &[1, 2]);
     cluster.pass(8);
@@ -112,7 +112,7 @@ fn a_new_controller_gives_every_broker_a_whole_session() {
 }
 
 #[test]
-fn a_dead_process_is_fenced_at_once_but_not_its_successor() {
+fn an_exited_process_is_fenced_immediately_but_not_its_successor() {
     let mut cluster = Cluster::of(2);
     cluster.create_on("t", &[1, 2]);
     let other = Uuid([77; 16]);
@@ -124,7 +124,7 @@ fn a_dead_process_is_fenced_at_once_but_not_its_successor() {
 }
 
 #[test]
-fn a_heartbeat_of_an_older_registration_is_refused() {
+fn a_heartbeat_of_an_older_registration_is_rejected() {
     let mut cluster = Cluster::of(1);
     let mut beat = cluster.beat(1);
     beat.broker_epoch -= 1;
@@ -152,7 +152,7 @@ fn a_controlled_shutdown_moves_the_leaders_first() {
 }
 
 #[test]
-fn a_cluster_of_one_may_stop_at_once() {
+fn the_only_broker_may_stop_immediately() {
     let mut cluster = Cluster::of(1);
     cluster.create_on("t", &[1]);
     let beat = BrokerHeartbeat { want_shutdown: true, ..cluster.beat(1) };
@@ -162,7 +162,7 @@ fn a_cluster_of_one_may_stop_at_once() {
 }
 
 #[test]
-fn bad_registrations_are_refused() {
+fn bad_registrations_are_rejected() {
     let mut cluster = Cluster::of(1);
     let ok = || registration(2, 2);
     let cases = [

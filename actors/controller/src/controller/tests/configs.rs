@@ -29,7 +29,7 @@ fn operations_set_append_subtract_and_delete() {
 }
 
 #[test]
-fn the_older_alteration_replaces_everything() {
+fn non_incremental_alter_configs_replaces_all_values() {
     let mut cluster = Cluster::of(1);
     cluster.create_on("t", &[1]);
     cluster.set(ConfigResource::topic("t"), "retention.ms", "5");
@@ -57,7 +57,7 @@ fn a_change_that_changes_nothing_writes_nothing() {
 }
 
 #[test]
-fn each_resource_is_refused_for_itself() {
+fn each_resource_is_rejected_separately() {
     let mut cluster = Cluster::of(1);
     cluster.create_on("t", &[1]);
     let set = |resource: ConfigResource, key: &str, value: &str| ConfigAlteration {
@@ -118,7 +118,7 @@ fn each_resource_is_refused_for_itself() {
 }
 
 #[test]
-fn a_resource_named_twice_is_refused_twice() {
+fn a_resource_named_twice_is_rejected_twice() {
     let mut cluster = Cluster::of(1);
     cluster.create_on("t", &[1]);
     let one = ConfigAlteration { resource: ConfigResource::topic("t"), operations: vec![] };

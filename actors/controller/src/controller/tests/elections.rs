@@ -40,12 +40,12 @@ fn a_leader_shrinks_and_grows_its_isr() {
 }
 
 #[test]
-fn a_leader_that_cannot_go_on_gives_way_or_gets_a_new_epoch() {
+fn a_resigning_leader_is_replaced_or_gets_a_new_epoch() {
     let settings = ControllerSettings::new(Arc::default()).with_own_features();
     let mut cluster = Cluster::with_settings(settings);
     (1..=3).for_each(|id| cluster.start(id));
     cluster.create_on("t", &[1, 2]);
-    // Who leaves such an ISR could lead again, but not while another one can.
+    // A replica that leaves such an ISR stays eligible, but is the last choice.
     cluster.set(ConfigResource::topic("t"), "min.insync.replicas", "2");
     let mut resign = |leader, isr: &[NodeId]| {
         let mut request = shrink(&cluster, leader, isr);
@@ -100,7 +100,7 @@ fn without_log_reports_an_eligible_replica_replaces_a_leader_whose_disk_hangs() 
 }
 
 #[test]
-fn an_isr_that_cannot_be_is_refused() {
+fn an_invalid_isr_is_rejected() {
     let mut cluster = Cluster::of(3);
     cluster.create_on("t", &[1, 2]);
     for (leader, isr, code) in [
@@ -179,7 +179,7 @@ fn a_topic_may_allow_unclean_elections() {
 }
 
 #[test]
-fn a_topic_that_allows_unclean_elections_afterwards_has_a_leader_at_once() {
+fn enabling_unclean_elections_elects_a_leader_immediately() {
     let mut cluster = Cluster::of(2);
     cluster.create_on("t", &[1, 2]);
     let request = shrink(&cluster, 1, &[1]);
@@ -208,7 +208,7 @@ fn a_preferred_election_brings_the_first_replica_back() {
 }
 
 #[test]
-fn leaders_go_back_to_preferred_replicas_every_so_often_unless_switched_off() {
+fn preferred_leaders_are_restored_periodically_unless_disabled() {
     for (enabled, leader) in [("true", 1), ("false", 2)] {
         let mut cluster = Cluster::with_properties(&[("auto.leader.rebalance.enable", enabled)]);
         cluster.start(1);
@@ -265,7 +265,7 @@ fn a_preferred_leader_that_is_not_in_sync_does_not_replace_one_that_is() {
     for id in [3, 1] {
         cluster.decide(|d, draft, _| d.fence_dead_broker(draft, id, Uuid([id as u8; 16])));
     }
-    // It is back, and lacks what broker 2 has acknowledged alone, to producers with `acks=1`.
+    // Broker 1 returns without the records that broker 2 has acknowledged with `acks=1`.
     let beat = cluster.beat(1);
     cluster.heartbeat(beat).unwrap();
     let before = cluster.image.partition("t", 0).unwrap().clone();

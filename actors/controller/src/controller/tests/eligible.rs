@@ -293,7 +293,7 @@ fn electing_a_leader_clears_the_elr_if_min_isr_is_one() {
 }
 
 #[test]
-fn a_replica_that_lost_records_leads_only_where_nobody_else_may_have_them() {
+fn a_replica_that_lost_records_leads_only_if_no_other_may_have_them() {
     let settings = ControllerSettings::new(Arc::default()).with_own_features();
     let mut cluster = Cluster::with_settings(settings);
     for id in [1, 2] {
@@ -340,7 +340,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(384))]
 
     #[test]
-    fn a_leader_holds_all_that_was_acknowledged(
+    fn a_leader_has_every_acknowledged_record(
         steps in prop::collection::vec(any_step(), 1..120),
         in_memory: bool,
     ) {

@@ -27,7 +27,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
-fn features_move_within_what_everybody_supports() {
+fn feature_levels_stay_within_the_range_that_all_nodes_support() {
     use UpdateType::{SafeDowngrade, UnsafeDowngrade, Upgrade};
     let mut cluster = cluster();
     let refused = Err(ErrorCode::InvalidUpdateVersion);

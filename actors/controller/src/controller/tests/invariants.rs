@@ -112,7 +112,7 @@ fn propose_isr(cluster: &mut Cluster, topic: &str, isr: Vec<i32>) {
     let _ = cluster.decide(|d, draft, _| d.alter_partition(draft, &request));
 }
 
-/// A move names replicas, and is under way only as long as it must be.
+/// A reassignment names only replicas of the partition, and completes as soon as it can.
 fn check_move(now: &odeon_metadata::PartitionImage) {
     let (adding, removing) = (&now.adding_replicas, &now.removing_replicas);
     assert_eq!(now.directories.len(), now.replicas.len(), "{now:?}");
@@ -143,7 +143,7 @@ fn check(before: &MetadataImage, after: &MetadataImage, elr: bool) {
                 continue;
             };
             assert!(now.partition_epoch >= was.partition_epoch);
-            // A replica that goes has the leader begin anew, so that it is not counted any more.
+            // Removing a replica starts a new leader epoch, so that the leader stops counting it.
             let goes = !was.replicas.iter().all(|id| now.replicas.contains(id));
             assert_eq!(
                 now.leader != was.leader || goes,
@@ -162,8 +162,8 @@ fn check(before: &MetadataImage, after: &MetadataImage, elr: bool) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(192))]
 
-    /// Whatever happens in whatever order: leaders live and are in sync, epochs rise with what they
-    /// count, nobody who could lead is left out, and no decision writes a record about nothing.
+    /// After any sequence of commands, leaders are live and in sync, epochs rise with each change, no partition with an
+    /// electable replica is offline, and no record refers to an unknown resource.
     #[test]
     fn no_sequence_of_commands_breaks_a_partition(
         steps in prop::collection::vec(any_step(), 1..80),

@@ -85,7 +85,7 @@ impl Three {
 }
 
 #[tokio::test]
-async fn every_node_reaches_the_controller_and_sees_what_it_was_answered() {
+async fn every_node_reaches_the_controller_and_reads_its_own_writes() {
     let three = Three::start().await;
     let mut blocks = Vec::new();
     for id in 1..=3 {
@@ -155,7 +155,7 @@ async fn a_topic_is_created_once_if_the_controller_fails_before_responding() {
 }
 
 #[tokio::test]
-async fn a_long_command_travels_in_pieces_and_is_answered_in_order() {
+async fn a_long_command_is_split_and_its_results_keep_their_order() {
     let three = Three::start().await;
     let node = three.node(three.follower());
     let names: Vec<String> = (0..2_500).map(|n| format!("t{n}")).collect();

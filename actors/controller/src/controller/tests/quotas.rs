@@ -62,7 +62,7 @@ fn quotas_are_set_changed_and_removed() {
 }
 
 #[test]
-fn each_entity_is_refused_for_itself_and_then_nothing_of_it_is_done() {
+fn an_invalid_entity_is_rejected_separately_and_atomically() {
     let rate = ("producer_byte_rate", Some(1.0));
     let connections = ("connection_creation_rate", Some(1.0));
     let refused = [
@@ -82,7 +82,7 @@ fn each_entity_is_refused_for_itself_and_then_nothing_of_it_is_done() {
         let good = alteration("ip=10.0.0.1", &[connections]);
         let codes = cluster.alter_quotas(vec![alteration(of, &quotas), good]);
         let expected = match of {
-            // Named twice: neither is done.
+            // Both alterations of a repeated entity are rejected.
             "ip=10.0.0.1" => [ErrorCode::InvalidRequest; 2],
             _ => [ErrorCode::InvalidRequest, ErrorCode::None],
         };
@@ -97,9 +97,9 @@ fn each_entity_is_refused_for_itself_and_then_nothing_of_it_is_done() {
 }
 
 #[test]
-fn a_name_that_no_record_can_hold_is_refused() {
+fn a_name_that_no_record_can_hold_is_rejected() {
     let mut cluster = Cluster::of(1);
-    // Three bytes each: what a client's broken text becomes.
+    // Invalid UTF-8 from a client becomes replacement characters, of three bytes each.
     let name = "\u{fffd}".repeat(10_923);
     let long = alteration(&format!("user={name}"), &[("producer_byte_rate", Some(1.0))]);
     assert_eq!(cluster.alter_quotas(vec![long]), [ErrorCode::InvalidRequest]);

@@ -55,7 +55,7 @@ fn request_isr(
 }
 
 #[test]
-fn a_replica_goes_only_when_all_that_come_are_in_sync() {
+fn a_replica_is_removed_only_when_all_added_ones_are_in_sync() {
     let mut cluster = Cluster::of(5);
     cluster.create_on("t", &[1, 2]);
     reassign(&mut cluster, Some(&[3, 4]), true).unwrap();
@@ -66,7 +66,7 @@ fn a_replica_goes_only_when_all_that_come_are_in_sync() {
     assert_eq!(p.directories, under_way.iter().copied().map(directory).collect::<Vec<_>>());
     assert_eq!(isr(&mut cluster, &[1, 2, 3]).unwrap().isr, [1, 2, 3]);
     assert_eq!(shape(&cluster).0, under_way);
-    // The last one comes in: the old ones go, their leader with them, who has to look again.
+    // The last new replica joins the ISR, which removes the old replicas and their leader.
     assert_eq!(isr(&mut cluster, &[1, 2, 3, 4]), Err(ErrorCode::NewLeaderElected));
     assert_eq!(shape(&cluster), (vec![3, 4], vec![], vec![], vec![3, 4], 3));
     let after = partition(&cluster);
@@ -75,17 +75,17 @@ fn a_replica_goes_only_when_all_that_come_are_in_sync() {
 }
 
 #[test]
-fn replicas_that_only_go_go_at_once_and_the_leader_stays_in_a_new_epoch() {
+fn a_removal_alone_completes_immediately_and_keeps_the_leader_in_a_new_epoch() {
     let mut cluster = Cluster::of(3);
     cluster.create_on("t", &[1, 2, 3]);
     let before = partition(&cluster);
     reassign(&mut cluster, Some(&[1, 3]), true).unwrap();
     assert_eq!(shape(&cluster), (vec![1, 3], vec![], vec![], vec![1, 3], 1));
     assert_eq!(partition(&cluster).leader_epoch, before.leader_epoch + 1);
-    // Another order is no move, but another preference.
+    // A new order changes only the preferred leader.
     reassign(&mut cluster, Some(&[3, 1]), true).unwrap();
     assert_eq!(shape(&cluster), (vec![3, 1], vec![], vec![], vec![1, 3], 1));
-    // Nobody who would stay is in sync: it waits.
+    // The reassignment waits, because no target replica is in sync.
     isr(&mut cluster, &[1]).unwrap();
     reassign(&mut cluster, Some(&[3]), true).unwrap();
     assert_eq!(shape(&cluster), (vec![3, 1], vec![], vec![1], vec![1], 1));
@@ -94,7 +94,7 @@ fn replicas_that_only_go_go_at_once_and_the_leader_stays_in_a_new_epoch() {
 }
 
 #[test]
-fn a_reassignment_is_taken_back_or_replaced_by_another() {
+fn a_reassignment_can_be_cancelled_or_replaced() {
     let mut cluster = Cluster::of(5);
     cluster.create_on("t", &[1, 2]);
     assert_eq!(reassign(&mut cluster, None, true), Err(ErrorCode::NoReassignmentInProgress));
@@ -187,7 +187,7 @@ fn the_copies_of_a_replaced_reassignment_never_count_as_original_or_stay_eligibl
 }
 
 #[test]
-fn an_assignment_that_cannot_be_is_refused() {
+fn an_invalid_assignment_is_rejected() {
     let mut cluster = Cluster::of(3);
     cluster.create_on("t", &[1, 2]);
     for (replicas, may_change, code) in [
@@ -258,7 +258,7 @@ mod balancer {
     }
 
     #[test]
-    fn taking_a_move_back_restores_the_order_of_the_replicas() {
+    fn cancelling_a_move_restores_the_order_of_the_replicas() {
         let mut cluster = moving();
         step(&mut cluster, Step::End).unwrap();
         assert_eq!(shape(&cluster), (vec![1, 2, 3], vec![], vec![], vec![1, 2, 3], 1));

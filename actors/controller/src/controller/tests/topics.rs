@@ -6,7 +6,7 @@ fn topic(name: &str, num_partitions: i32, replication_factor: i16) -> NewTopic {
 }
 
 #[test]
-fn a_topic_gets_the_defaults_that_hold() {
+fn a_topic_gets_the_effective_defaults() {
     let properties = [("num.partitions", "3"), ("default.replication.factor", "2")];
     let mut cluster = Cluster::with_properties(&properties);
     cluster.start(1);
@@ -21,7 +21,7 @@ fn a_topic_gets_the_defaults_that_hold() {
 }
 
 #[test]
-fn an_adopted_topic_keeps_its_id_and_goes_on_above_its_epochs() {
+fn an_adopted_topic_keeps_its_id_and_continues_above_its_epochs() {
     let mut cluster = Cluster::of(1);
     let adopted = |name: &str, id: u8, latest_epochs: &[i32]| NewTopic {
         origin: Some(TopicOrigin {
@@ -45,7 +45,7 @@ fn an_adopted_topic_keeps_its_id_and_goes_on_above_its_epochs() {
 }
 
 #[test]
-fn to_ask_twice_under_one_id_makes_one_topic() {
+fn a_repeated_request_with_the_same_id_creates_one_topic() {
     let mut cluster = Cluster::of(2);
     let wanted = |name: &str| NewTopic {
         topic_id: Some(Uuid([7; 16])),
@@ -62,7 +62,7 @@ fn to_ask_twice_under_one_id_makes_one_topic() {
 }
 
 #[test]
-fn the_answer_shows_what_is_set_on_the_topic() {
+fn the_response_lists_the_topics_configs() {
     let mut cluster = Cluster::of(1);
     let mut wanted = topic("t", 1, 1);
     wanted.configs = vec![("retention.ms".to_owned(), Some("1234".to_owned()))];
@@ -130,7 +130,7 @@ fn every_refusal_names_its_reason() {
 }
 
 #[test]
-fn assignments_must_agree_in_their_number_of_replicas_and_have_somebody_alive() {
+fn assignments_need_equal_replica_counts_and_a_live_broker() {
     let mut cluster = Cluster::of(2);
     let mut wanted = topic("t", -1, -1);
     wanted.assignments = vec![(0, vec![1, 2]), (1, vec![1])];
@@ -171,7 +171,7 @@ fn a_validation_changes_nothing() {
 }
 
 #[test]
-fn a_policy_may_refuse_a_topic() {
+fn a_policy_may_reject_a_topic() {
     struct NoCats;
     impl CreateTopicPolicy for NoCats {
         fn check(&self, topic: &NewTopic, partitions: i32, factor: i16) -> Result<(), String> {
@@ -190,7 +190,7 @@ fn a_policy_may_refuse_a_topic() {
 }
 
 #[test]
-fn a_topic_is_deleted_by_name_or_id_and_comes_back_with_another_id() {
+fn a_topic_is_deleted_by_name_or_id_and_recreated_with_another_id() {
     let mut cluster = Cluster::of(1);
     cluster.create_on("a", &[1]);
     cluster.create_on("b", &[1]);
@@ -229,7 +229,7 @@ fn deletion_can_be_switched_off() {
 }
 
 #[test]
-fn partitions_only_become_more() {
+fn the_partition_count_only_increases() {
     let mut cluster = Cluster::of(2);
     cluster.create_on("t", &[1, 2]);
     let mut grow = |name: &str, count, assignments: Option<Vec<Vec<i32>>>| {

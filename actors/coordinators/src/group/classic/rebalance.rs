@@ -1,4 +1,4 @@
-//! The join phase: it begins, it waits, it ends with a new generation.
+//! The phases of a classic group's rebalance, and their timeouts.
 
 use odeon_model::ErrorCode;
 
@@ -7,11 +7,11 @@ use crate::group::context::DecisionContext;
 use crate::group::message::GroupState;
 use crate::group::timers::{TimerKey, TimerKind, Timers};
 
-/// Members may want no time at all to join again.
+/// Prevents a busy loop if the members' rebalance timeout is zero.
 const MIN_REJOIN_WAIT_MS: i64 = 1_000;
 
 impl ClassicGroup {
-    /// Begins a rebalance, or ends the one that is being prepared if nobody is missing.
+    /// Starts a rebalance, or completes the current join phase if all members have joined.
     pub(super) fn rebalance_or_complete(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -24,7 +24,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Asks all members to join again.
+    /// Starts the join phase, in which all members must rejoin.
     pub(crate) fn prepare_rebalance(&mut self, context: &mut DecisionContext<'_>, reason: &str) {
         tracing::info!(
             group = &*self.id,
@@ -62,7 +62,7 @@ impl ClassicGroup {
         self.joining == self.members.len() && self.pending.is_empty()
     }
 
-    /// Ends the join phase if nobody is missing; the first one of a group always takes its time.
+    /// Completes the join phase if all members have joined. The initial delay of an empty group is never cut short.
     pub(super) fn complete_if_all_joined(&mut self, context: &mut DecisionContext<'_>) {
         if self.state == GroupState::PreparingRebalance
             && self.initial.is_none()
@@ -72,7 +72,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The join phase's time is up.
+    /// Handles the timeout of the join phase.
     pub(super) fn join_phase_is_over(&mut self, context: &mut DecisionContext<'_>) {
         if self.state != GroupState::PreparingRebalance {
             return;
@@ -107,14 +107,14 @@ impl ClassicGroup {
             self.remove_member(context, &id);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
-            // Only static members are left, and none is back: their sessions decide.
+            // Only static members remain, and none has rejoined. They stay until their sessions expire.
             let wait_ms = self.rebalance_timeout_ms().max(MIN_REJOIN_WAIT_MS);
             return self.wait_for_joins(context, wait_ms);
         }
         self.begin_generation(context);
     }
 
-    /// Sees to it that the leader is one that has joined; false if nobody has.
+    /// Ensures that the leader is a member that has rejoined. Returns false if none has.
     fn elect_joined_leader(&mut self) -> bool {
         let has_joined =
             |id: &MemberId| self.members.get(id).is_some_and(|member| member.joining.is_some());
@@ -137,7 +137,7 @@ impl ClassicGroup {
         if self.members.is_empty() {
             self.leader = None;
             self.enter(GroupState::Empty, context);
-            // A group without members always fits.
+            // The record of an empty group is never too large.
             let _ = self.persist(context);
             return;
         }
@@ -165,7 +165,7 @@ impl ClassicGroup {
         context.timers.set(&mut self.sync, at_ms, || key);
     }
 
-    /// The time to ask for an assignment is up: who did not ask is out.
+    /// Removes the members that have not sent SyncGroup in time.
     fn sync_phase_is_over(&mut self, context: &mut DecisionContext<'_>) {
         let awaited = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if !awaited || self.unsynced.is_empty() {
@@ -182,8 +182,8 @@ impl ClassicGroup {
         self.prepare_rebalance(context, "members did not sync");
     }
 
-    /// A member's session is over. Members that wait for the group live as long as it takes; those
-    /// that wait for the first time do not.
+    /// Handles a session timeout. A member with a parked request cannot send heartbeats, so it stays, unless this is
+    /// its first join.
     fn session_is_over(&mut self, context: &mut DecisionContext<'_>, id: &str) {
         let Some(member) = self.members.get(id) else {
             return;
@@ -201,7 +201,7 @@ impl ClassicGroup {
         self.after_departure(context, "session expired");
     }
 
-    /// Somebody left: the rest shares anew, or nobody is missing any more.
+    /// After a member has left, starts a rebalance, or completes a join phase that waited only for that member.
     pub(super) fn after_departure(&mut self, context: &mut DecisionContext<'_>, reason: &str) {
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => {
@@ -237,7 +237,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group was just read from the log: its members have a session to show that they live.
+    /// Starts the members' sessions after the log has been replayed.
     pub(crate) fn loaded(&mut self, context: &mut DecisionContext<'_>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in &ids {

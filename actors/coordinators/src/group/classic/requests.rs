@@ -1,8 +1,4 @@
-//! JoinGroup.
-//!
-//! SyncGroup and Heartbeat.
-//!
-//! LeaveGroup, and who may commit.
+//! Handles a classic group's JoinGroup, SyncGroup, Heartbeat and LeaveGroup, and validates its offset commits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,8 +15,8 @@ use crate::group::message::{
 };
 
 impl ClassicGroup {
-    /// A client asks for a place. `request` has passed [`crate::group::member::tidy`]; `unique`
-    /// makes a new member's id.
+    /// Handles JoinGroup. `request` has passed [`crate::group::member::tidy`]. `unique` is the suffix of a new member's
+    /// id.
     pub(crate) fn join(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -45,8 +41,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Members that are in stay in. While a rebalance is prepared those count that have joined it,
-    /// so that a size limit that was lowered expels the last to come.
+    /// Whether the size limit admits the member. During the join phase only the members that have rejoined count, so
+    /// that a lowered limit removes the last to rejoin.
     fn has_capacity_for(&self, member_id: &str, context: &DecisionContext<'_>) -> bool {
         let member = self.members.get(member_id);
         match self.state {
@@ -106,7 +102,7 @@ impl ClassicGroup {
             self.members.get(&id).is_some_and(|member| member.protocols == request.protocols);
         let leads = self.leader.as_ref() == Some(&id);
         let reply = match self.state {
-            // It may not have got the answer to its first request.
+            // The response to the member's first request may have been lost.
             GroupState::CompletingRebalance if is_unchanged => self.join_reply(&id),
             GroupState::Stable if is_unchanged && !leads => self.join_reply(&id),
             GroupState::Empty | GroupState::Dead => {
@@ -137,13 +133,13 @@ impl ClassicGroup {
         let reason = request.reason.clone();
         self.insert(id.clone(), Member::joining(request));
         self.park_join(context, id, token);
-        // It cannot send heartbeats while it is parked, and a client that went away cannot be told
-        // from one that waits: those that wait for long have to ask again.
+        // A parked member cannot send heartbeats, so a client that has gone looks like one that waits. After this
+        // timeout it must join again.
         self.renew_session_for(context, id, context.config.new_member_join_timeout_ms);
         self.rebalance_or_complete(context, reason.as_deref().unwrap_or("new member"));
     }
 
-    /// A static member is back, without the id it had.
+    /// Handles a static member that rejoins without its previous member id.
     fn rejoin_static(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -163,8 +159,8 @@ impl ClassicGroup {
                 if let Err(error) = self.persist(context) {
                     return self.reply_to_join(context, id, JoinReply::refused(error, ""));
                 }
-                // Nothing else changes: the member takes up the assignment it had. A leader of
-                // old would compute a new one, so it is not told that it leads.
+                // The member resumes its previous assignment. An older client that leads would compute a new one, so
+                // the reply names its previous id as the leader.
                 let mut reply = self.join_reply(id);
                 if supports_skip {
                     reply.skip_assignment = self.leader.as_ref() == Some(id);
@@ -174,7 +170,7 @@ impl ClassicGroup {
                 }
                 self.reply_to_join(context, id, reply);
             }
-            // The leader may be computing with the id of before.
+            // The leader may be computing an assignment for the previous member id.
             GroupState::Stable | GroupState::CompletingRebalance => {
                 self.prepare_rebalance(context, "a static member rejoined");
             }
@@ -182,7 +178,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What a member of the current generation gets.
+    /// The JoinGroup reply for a member of the current generation.
     pub(super) fn join_reply(&self, id: &MemberId) -> JoinReply {
         let leads = self.leader.as_ref() == Some(id);
         JoinReply {
@@ -197,7 +193,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A member asks for its assignment; the leader brings all.
+    /// Handles SyncGroup. The leader's request has the assignments of all members.
     pub(crate) fn sync(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -261,11 +257,11 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// The leader's assignment goes to the log, and to everybody who waits for it.
+    /// Stores the leader's assignment, and replies to the parked SyncGroups.
     fn assign(&mut self, context: &mut DecisionContext<'_>, assignments: Vec<(String, Bytes)>) {
         let mut assignments: HashMap<String, Bytes> = assignments.into_iter().collect();
         for (id, member) in &mut self.members {
-            // Cut loose from the request's frame.
+            // A copy does not keep the whole request in memory.
             let assignment = assignments.remove(&**id).unwrap_or_default();
             member.assignment = Bytes::copy_from_slice(&assignment);
         }
@@ -277,7 +273,7 @@ impl ClassicGroup {
         self.reply_to_syncs(context, ErrorCode::None);
     }
 
-    /// Nobody has anything any more, and who waits for an assignment gets an error.
+    /// Clears all assignments, and fails the parked SyncGroups.
     pub(super) fn reset_assignments(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -301,7 +297,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers a parked SyncGroup; the member has to show from now on that it lives.
+    /// Replies to a parked SyncGroup, and restarts the member's session.
     fn reply_to_sync(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -324,7 +320,7 @@ impl ClassicGroup {
         self.renew_session(context, id);
     }
 
-    /// A member says that it lives.
+    /// Handles Heartbeat.
     pub(crate) fn heartbeat(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -350,7 +346,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Members go; the rest shares anew once.
+    /// Handles LeaveGroup, with at most one rebalance for all leaving members.
     pub(crate) fn leave(
         &mut self,
         context: &mut DecisionContext<'_>,
@@ -367,7 +363,7 @@ impl ClassicGroup {
         if self.members.len() < before {
             self.after_departure(context, "members left");
         } else {
-            // Who had only an id was waited for by a rebalance at most.
+            // Removing a pending member id needs no rebalance, but a join phase may have waited for it.
             self.complete_if_all_joined(context);
         }
         left
@@ -395,7 +391,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Whether the request may commit offsets, and if so, a member's session is renewed.
+    /// Validates an offset commit, and renews the member's session.
     ///
     /// # Errors
     /// The code for every partition of the request.
@@ -411,8 +407,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Whether offsets may be committed in a transaction: during a rebalance too, and by producers
-    /// that say nothing of a member (their version of TxnOffsetCommit has no words for it).
+    /// Validates a transactional offset commit. It is allowed during a rebalance, and without a member, because older
+    /// versions of TxnOffsetCommit cannot name one.
     pub(crate) fn admit_transactional_commit(
         &self,
         request: &CommitRequest,
@@ -450,7 +446,7 @@ impl ClassicGroup {
     }
 }
 
-/// An id as Java's UUIDs are written, so that member ids look as administrators know them.
+/// Formats an id like a Java UUID, so that member ids look like Kafka's.
 fn hyphenated(id: Uuid) -> String {
     let hex: String = id.0.iter().map(|byte| format!("{byte:02x}")).collect();
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")

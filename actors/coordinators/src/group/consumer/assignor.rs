@@ -1,6 +1,6 @@
-//! Who shall have which partitions: the assignors that run in the coordinator.
+//! The server-side assignors of consumer groups.
 //!
-//! Neither looks at racks, as in Kafka 4; a rack only makes a group share anew when it changes.
+//! Neither is rack-aware, as in Kafka 4. A changed rack only triggers a new assignment.
 
 mod range;
 mod uniform;
@@ -16,25 +16,25 @@ use crate::group::classic::MemberId;
 /// An assignor that groups may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
-    /// Everybody has as many partitions as the others, and keeps what it had.
+    /// Balances the members' partition counts, and keeps previous assignments where it can.
     Uniform,
-    /// Everybody has the same range of each topic, so that topics are read side by side.
+    /// Gives a member the same range of each topic, so that co-partitioned topics can be joined.
     Range,
 }
 
-/// A member as an assignor sees it.
+/// An assignor's input for one member.
 #[derive(Debug, Clone)]
 pub(crate) struct Subscriber {
     pub(crate) id: MemberId,
     pub(crate) instance_id: Option<String>,
-    /// The topics it reads; all are there.
+    /// The subscribed topics that exist.
     pub(crate) topics: Arc<BTreeSet<TopicId>>,
-    /// What it should have so far.
+    /// The member's previous target assignment.
     pub(crate) had: Partitions,
 }
 
 impl Assignor {
-    /// The name that members ask for.
+    /// The name by which members request the assignor.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -42,7 +42,7 @@ impl Assignor {
         }
     }
 
-    /// The assignor of a name, or of the name of Kafka's class for it.
+    /// Finds an assignor by its name or by Kafka's class name.
     pub fn named(name: &str) -> Option<Self> {
         match name.rsplit('.').next()? {
             "uniform" | "UniformAssignor" => Some(Self::Uniform),
@@ -51,8 +51,8 @@ impl Assignor {
         }
     }
 
-    /// What each member shall have, in the order of `members`. Every partition of a topic that
-    /// somebody reads goes to one of its readers. `partition_count` says how many a topic has.
+    /// Returns each member's target assignment, in the order of `members`. Every partition of a subscribed topic is
+    /// assigned to one of its subscribers.
     pub(crate) fn assign(
         self,
         members: &[Subscriber],
@@ -65,7 +65,7 @@ impl Assignor {
     }
 }
 
-/// The members that read each topic, by their place in `members`.
+/// The subscribers of each topic, as indexes into `members`.
 fn readers(members: &[Subscriber]) -> std::collections::BTreeMap<TopicId, Vec<usize>> {
     let mut readers = std::collections::BTreeMap::<_, Vec<usize>>::new();
     for (place, member) in members.iter().enumerate() {

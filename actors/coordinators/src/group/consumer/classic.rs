@@ -4,8 +4,7 @@
 //! member epoch as the generation, and SyncGroup returns the assignment. Heartbeat returns `REBALANCE_IN_PROGRESS` when
 //! the member must rejoin to move towards its target assignment.
 //!
-//! Converts a live group between the classic and consumer protocols, without removing members.
-//!
+//! Converting a live group between the protocols removes no members.
 //! An upgrade preserves the members' assignments. A downgrade is followed by a rebalance.
 
 use std::sync::Arc;

@@ -1,12 +1,12 @@
-//! A hash of the topics that a group reads: when it changes, the group shares anew.
+//! A hash of a group's subscribed topics. A change triggers a new assignment.
 //!
-//! It goes to the log, and is the one that Kafka computes there (KIP-1101, `Utils.computeGroupHash`):
-//! XXH3 over each topic's id, name, partitions and their racks, and over those in order of the names.
+//! It is stored in the log, and equals Kafka's (KIP-1101, `Utils.computeGroupHash`): XXH3 over each topic's id, name,
+//! partitions and their racks, and then over those hashes in the order of the names.
 
 use odeon_metadata::{MetadataImage, TopicImage};
 use twox_hash::XxHash3_64;
 
-/// The hash of these topics; those that are not there do not count.
+/// Hashes these topics, ignoring those that do not exist.
 pub(crate) fn group_hash<'a>(
     image: &MetadataImage,
     topics: impl IntoIterator<Item = &'a str>,
@@ -38,7 +38,7 @@ fn topic_hash(image: &MetadataImage, topic: &TopicImage) -> u64 {
     XxHash3_64::oneshot(&bytes)
 }
 
-/// As Java's strings are hashed: their UTF-16 units, then how many there are.
+/// Encodes a string as Kafka hashes it: its UTF-16 code units, and then their count.
 fn put_text(bytes: &mut Vec<u8>, text: &str) {
     bytes.extend(text.encode_utf16().flat_map(u16::to_le_bytes));
     bytes.extend(length(text).to_le_bytes());

@@ -1,4 +1,4 @@
-//! The words of the consumer protocol (KIP-848).
+//! The requests and replies of the consumer protocol (KIP-848).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use odeon_model::{ErrorCode, PartitionId, TopicId};
 
-/// Which topics a requester may know of.
+/// The topics that a client is authorized to describe.
 #[derive(Clone)]
 pub struct TopicFilter(Arc<dyn Fn(&str) -> bool + Send + Sync>);
 
 impl TopicFilter {
-    /// A filter that asks `allows`, which must not block.
+    /// Creates a filter that calls `allows`, which must not block.
     pub fn new(allows: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(allows))
     }
@@ -35,98 +35,98 @@ impl fmt::Debug for TopicFilter {
     }
 }
 
-/// The member epoch of who joins.
+/// The member epoch with which a member joins.
 pub const JOINING: i32 = 0;
-/// The member epoch of who leaves.
+/// The member epoch with which a member leaves.
 pub const LEAVING: i32 = -1;
-/// The member epoch of a static member that leaves and will be back.
+/// The member epoch with which a static member leaves temporarily.
 pub const LEAVING_FOR_NOW: i32 = -2;
 
-/// ConsumerGroupHeartbeat: a member joins, says that it lives and what is new, or leaves. What has
-/// not changed since its last heartbeat is none.
+/// ConsumerGroupHeartbeat: a member joins, renews its session and reports changes, or leaves. A field is `None` if it
+/// is unchanged since the member's last heartbeat.
 #[derive(Debug, Clone, Default)]
 pub struct ConsumerHeartbeatRequest {
     /// The group.
     pub group_id: String,
     /// The member's id, which it chose itself. Empty in version 0 for one that has none yet.
     pub member_id: String,
-    /// Whether the member may come without an id: version 0 only.
+    /// Whether the member may join without an id, as only version 0 allows.
     pub may_lack_id: bool,
     /// The member's epoch as it knows it, or [`JOINING`], [`LEAVING`], [`LEAVING_FOR_NOW`].
     pub member_epoch: i32,
     /// The static member's instance id.
     pub instance_id: Option<String>,
-    /// Where the member stands.
+    /// The member's rack.
     pub rack_id: Option<String>,
-    /// The client's name of itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// Where the client connects from, as `/1.2.3.4`.
+    /// The client's address, as `/1.2.3.4`.
     pub client_host: String,
-    /// How long the member may take to give up partitions, in ms.
+    /// How long the member may take to revoke partitions, in ms.
     pub rebalance_timeout_ms: Option<i32>,
-    /// The topics it reads.
+    /// The subscribed topics.
     pub topics: Option<BTreeSet<String>>,
-    /// A pattern of topics that it reads; empty for none.
+    /// The subscribed regular expression; empty for none.
     pub pattern: Option<String>,
-    /// The assignor that it wants.
+    /// The requested assignor.
     pub assignor: Option<String>,
-    /// The partitions it works on.
+    /// The partitions that the member owns.
     pub owned: Option<BTreeMap<TopicId, BTreeSet<PartitionId>>>,
-    /// The topics that a pattern may stand for.
+    /// The topics that a pattern may match.
     pub may_describe: TopicFilter,
 }
 
-/// The answer to [`ConsumerHeartbeatRequest`].
+/// The reply to a [`ConsumerHeartbeatRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerHeartbeatReply {
     /// The member's id.
     pub member_id: String,
     /// The epoch that the member is in.
     pub member_epoch: i32,
-    /// After how long the next heartbeat is wanted, in ms; 0 for who leaves.
+    /// The time until the next heartbeat, in ms; 0 for a member that leaves.
     pub heartbeat_interval_ms: i32,
-    /// The partitions to work on from now on; none if nothing changed.
+    /// The member's new assignment, or `None` if it is unchanged.
     pub assignment: Option<Vec<(TopicId, Vec<PartitionId>)>>,
 }
 
 /// Partitions by topic name and id.
 pub type NamedPartitions = Vec<(String, TopicId, Vec<PartitionId>)>;
 
-/// A member of a consumer group as administrators see it.
+/// A member in the response to ConsumerGroupDescribe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedConsumer {
     /// The member's id.
     pub member_id: String,
     /// The static member's instance id.
     pub instance_id: Option<String>,
-    /// Where it stands.
+    /// The member's rack.
     pub rack_id: Option<String>,
-    /// The epoch it is in.
+    /// The member's epoch.
     pub member_epoch: i32,
-    /// The client's name of itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// Where the client connects from.
+    /// The client's address.
     pub client_host: String,
-    /// The topics it reads.
+    /// The subscribed topics.
     pub topics: Vec<String>,
-    /// A pattern of topics that it reads; empty for none.
+    /// The subscribed regular expression; empty for none.
     pub pattern: String,
-    /// What it has, without partitions that it still has to give up.
+    /// The current assignment, without the partitions that the member must still revoke.
     pub assignment: NamedPartitions,
-    /// What it shall have.
+    /// The target assignment.
     pub target: NamedPartitions,
-    /// Whether it speaks the classic protocol.
+    /// Whether the member uses the classic protocol.
     pub is_classic: bool,
 }
 
-/// A consumer group as administrators see it.
+/// A group in the response to ConsumerGroupDescribe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedConsumerGroup {
     /// The group.
     pub group_id: String,
     /// `GROUP_ID_NOT_FOUND` for an unknown group, or one under another protocol.
     pub error: ErrorCode,
-    /// Where the group stands, as Kafka writes it.
+    /// Kafka's name of the group's state.
     pub state: &'static str,
     /// Counts the changes of members, subscriptions and topics.
     pub group_epoch: i32,
@@ -139,7 +139,7 @@ pub struct DescribedConsumerGroup {
 }
 
 impl DescribedConsumerGroup {
-    /// There is no such group.
+    /// The result for a group that does not exist.
     pub fn not_found(group_id: impl Into<String>) -> Self {
         Self {
             group_id: group_id.into(),

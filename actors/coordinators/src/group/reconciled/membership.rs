@@ -1,6 +1,6 @@
 //! Joining, fencing, replacing and removing members.
 //!
-//! Session and rebalance timeouts. A member that exceeds either is removed.
+//! A member that exceeds its session timeout or its rebalance timeout is removed.
 
 use odeon_model::ErrorCode;
 

@@ -3,7 +3,7 @@
 //! Every change writes a record. An offset does not expire while the group subscribes to its topic, or while a
 //! transaction has a pending offset for its partition.
 //!
-//! An offset is pending until its transaction's marker is written. A commit marker makes it visible, unless an offset
+//! A transactional offset is pending until its marker is written. A commit marker makes it visible, unless an offset
 //! later in the log has already taken effect.
 
 use std::collections::BTreeSet;

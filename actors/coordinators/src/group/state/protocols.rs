@@ -5,8 +5,7 @@
 //!
 //! An empty classic group becomes a streams group when a member joins, and the reverse. Committed offsets stay.
 //!
-//! Routes requests and records to share groups. A share group never converts to or from another kind of group, and
-//! has no committed offsets.
+//! A share group never converts to or from another kind of group, and has no committed offsets.
 
 use odeon_model::mirror::MirrorState;
 use odeon_model::{ErrorCode, Uuid};

@@ -49,7 +49,7 @@ impl World {
         world
     }
 
-    /// Waits until the coordinator answers; time passes meanwhile, so that it may be restarted.
+    /// Waits until the coordinator has loaded. Advances the clock, so that a restart's backoff ends.
     async fn until_loaded(&self) {
         while self.groups.list(ListFilter::default()).await.is_err() {
             self.clock.advance_ms(10);
@@ -108,7 +108,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn while_the_log_is_read_everybody_is_told_to_wait() {
+async fn requests_get_load_in_progress_during_the_replay() {
     let log = MemoryLog::new();
     log.set_readable(false);
     let world = World::start(log).await;
@@ -132,7 +132,7 @@ async fn replies_and_reads_wait_for_the_commit_but_heartbeats_do_not() {
     let groups = world.groups.clone();
     let request = commit("t", &id, 1, 9);
     let committing = spawn(async move { groups.commit(request).await });
-    // The heartbeat lands behind the commit in the mailbox.
+    // The heartbeat follows the commit in the mailbox.
     while world.log.end() < 2 {
         assert_eq!(world.heartbeat(&id).await, ErrorCode::None);
     }
@@ -149,7 +149,7 @@ async fn replies_and_reads_wait_for_the_commit_but_heartbeats_do_not() {
 }
 
 #[tokio::test]
-async fn what_is_asked_during_an_append_becomes_the_next_one() {
+async fn requests_during_an_append_share_the_next_append() {
     let world = World::ready().await;
     world.log.hold();
     let mut commits = Vec::new();
@@ -160,7 +160,7 @@ async fn what_is_asked_during_an_append_becomes_the_next_one() {
     while world.log.appends() == 0 {
         tokio::task::yield_now().await;
     }
-    // A heartbeat's answer says that all commits before it were decided.
+    // The reply to a heartbeat shows that all earlier commits were handled.
     world.heartbeat("nobody").await;
     world.log.release();
     for commit in commits {
@@ -187,7 +187,7 @@ async fn an_append_that_fails_ends_the_coordinator_and_the_next_one_reads_the_lo
 }
 
 #[tokio::test]
-async fn parked_members_are_told_when_the_coordinator_ends() {
+async fn parked_requests_fail_when_the_coordinator_stops() {
     let world = World::ready().await;
     let groups = world.groups.clone();
     let parked = spawn(async move { groups.join(old_style()).await });
@@ -202,7 +202,7 @@ async fn parked_members_are_told_when_the_coordinator_ends() {
 }
 
 #[tokio::test]
-async fn a_coordinator_that_lost_its_partition_does_not_come_back() {
+async fn a_coordinator_that_lost_its_partition_is_not_restarted() {
     let world = World::ready().await;
     world.log.fail_next(CoordinatorLogError::NotLeader);
     assert_eq!(world.commit(1).await, ErrorCode::CoordinatorNotAvailable);
@@ -214,7 +214,7 @@ async fn a_coordinator_that_lost_its_partition_does_not_come_back() {
 }
 
 #[tokio::test]
-async fn a_silent_member_is_noticed_without_anybody_asking() {
+async fn a_session_expires_without_any_request() {
     let world = World::ready().await;
     let id = world.stable_member().await;
     let before = world.log.end();
@@ -254,7 +254,7 @@ async fn the_other_requests_reach_the_groups() {
 }
 
 #[tokio::test]
-async fn with_too_few_replicas_commits_are_refused_and_members_stay() {
+async fn with_too_few_replicas_commits_are_rejected_and_members_stay() {
     let world = World::ready().await;
     let id = world.stable_member().await;
     let committed = || async {
@@ -271,7 +271,7 @@ async fn with_too_few_replicas_commits_are_refused_and_members_stay() {
 }
 
 #[tokio::test]
-async fn whoever_waits_for_a_commit_that_does_not_come_is_told() {
+async fn a_request_fails_if_its_append_is_never_committed() {
     let world = World::ready().await;
     world.log.hold();
     let groups = world.groups.clone();
@@ -336,7 +336,7 @@ async fn a_log_of_kafkas_is_read_with_its_transactions_and_foreign_records() {
 }
 
 #[tokio::test]
-async fn a_damaged_log_is_not_taken_for_a_shorter_one() {
+async fn a_corrupt_log_is_not_mistaken_for_a_shorter_one() {
     let log = MemoryLog::new();
     let mut damaged = batch(BatchBuilder::new(), &[offset("a", 1)]);
     let last = damaged.len() - 1;

@@ -23,11 +23,11 @@ struct Consumer {
     topics: Option<BTreeSet<String>>,
     pattern: Option<String>,
     epoch: i32,
-    /// What it works on.
+    /// The partitions that it consumes.
     running: Partitions,
-    /// What it was told to work on, and has not done yet.
+    /// An assignment that it has received and not yet applied.
     pending: Option<Partitions>,
-    /// What it last said that it works on.
+    /// The partitions that it last reported as owned.
     reported: Option<Partitions>,
     interval_ms: i32,
 }
@@ -51,9 +51,9 @@ impl Consumer {
         Self { instance_id: Some(instance_id.to_owned()), ..Self::new(id, &["t"]) }
     }
 
-    /// What it says next: everything if it joins, and else what is new. What it works on, it does not say
-    /// before it has done what it was told: it would seem to have let go of what it is about to begin
-    /// with. (Java's client can say so after two lost answers, and then shares a partition for a heartbeat.)
+    /// The next heartbeat: all fields when joining, and otherwise the changes. It reports no owned partitions while an
+    /// assignment is pending, or it would seem to have revoked those that it is about to start. (Java's client can do
+    /// that after two lost responses, and then shares a partition for one heartbeat.)
     fn request(&self) -> ConsumerHeartbeatRequest {
         let all = self.reported.is_none();
         let is_news = self.pending.is_none() && self.reported.as_ref() != Some(&self.running);
@@ -72,7 +72,7 @@ impl Consumer {
         }
     }
 
-    /// Sends a heartbeat and hears the answer; does not act on it yet.
+    /// Sends a heartbeat and receives the response, without applying its assignment.
     fn beat(&mut self, harness: &mut Harness) -> Result<(), ErrorCode> {
         let request = self.request();
         self.reported = request.owned.clone().or(self.reported.take());
@@ -95,20 +95,20 @@ impl Consumer {
         }
     }
 
-    /// Gives everything up, and joins with the next heartbeat.
+    /// Drops all partitions, and rejoins with the next heartbeat.
     fn reset(&mut self) {
         (self.epoch, self.reported, self.pending) = (JOINING, None, None);
         self.running.clear();
     }
 
-    /// Works on what it was told.
+    /// Applies the pending assignment.
     fn apply_assignment(&mut self) {
         if let Some(pending) = self.pending.take() {
             self.running = pending;
         }
     }
 
-    /// A heartbeat and what follows from it.
+    /// Sends a heartbeat and applies its assignment.
     fn follow(&mut self, harness: &mut Harness) {
         self.beat(harness).unwrap();
         self.apply_assignment();
@@ -128,7 +128,7 @@ impl Harness {
         self.act(|groups, now, effects| groups.consumer_heartbeat(now, request, unique, effects))
     }
 
-    /// Lets all follow until nobody has anything to do any more.
+    /// Sends heartbeats until the group is stable.
     fn settle(&mut self, consumers: &mut [Consumer]) {
         for _ in 0..20 {
             self.pass_ms(1_000);

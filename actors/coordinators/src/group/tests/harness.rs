@@ -1,4 +1,4 @@
-//! Groups with a clock one can turn, and everything they ever said.
+//! A test harness for the pure group state, with a manual clock and all its records and replies.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Harness {
         harness
     }
 
-    /// Does something and keeps its effects. Nobody may be answered twice.
+    /// Runs a decision and records its effects. No request may get two replies.
     pub(super) fn act<T>(&mut self, work: impl FnOnce(&mut Groups, Now, &mut Effects) -> T) -> T {
         let mut effects = Effects::default();
         let result = work(&mut self.groups, self.now, &mut effects);
@@ -64,7 +64,7 @@ impl Harness {
         result
     }
 
-    /// Gives a topic so many partitions in all; it is made if it is not there.
+    /// Creates a topic or grows it to this partition count.
     pub(super) fn grow_topic(&mut self, name: &str, partitions: i32) {
         let (topic_id, known) = (topic_id(name), self.image.topic(name));
         let known = known.map_or(-1, |topic| topic.partition_count());
@@ -101,7 +101,7 @@ impl Harness {
         self.tokens
     }
 
-    /// Lets time pass; whatever is due in it happens at its time.
+    /// Advances the clock, and handles each deadline at its time.
     pub(super) fn pass_ms(&mut self, ms: i64) {
         let end_ms = self.now.monotonic_ms + ms;
         while let Some(at_ms) = self.groups.next_deadline_ms().filter(|at_ms| *at_ms <= end_ms) {
@@ -124,7 +124,7 @@ impl Harness {
         token
     }
 
-    /// Joins and is answered at once.
+    /// Sends a JoinGroup that must get an immediate reply.
     pub(super) fn join_now(&mut self, request: JoinRequest) -> JoinReply {
         let token = self.join(request);
         self.joins.remove(&token).expect("the JoinGroup is parked")
@@ -183,7 +183,7 @@ impl Harness {
         self.groups.describe(GROUP).state
     }
 
-    /// The parked JoinGroup's answer, now that it must be there.
+    /// Takes the reply to a parked JoinGroup, which must have arrived.
     pub(super) fn joined(&mut self, token: Token) -> JoinReply {
         self.joins.remove(&token).expect("the JoinGroup is still parked")
     }
@@ -227,7 +227,7 @@ impl Harness {
         }
     }
 
-    /// What another coordinator makes of the log, before it takes over.
+    /// Replays the log into a new state, without starting its timers.
     pub(super) fn replayed(&self) -> Groups {
         let mut other = Groups::new(self.config.clone());
         for record in &self.log {
@@ -242,7 +242,7 @@ impl Harness {
         Self { tokens: self.tokens, ..self.reloaded() }
     }
 
-    /// What another coordinator makes of the log.
+    /// Simulates a failover by rebuilding the state from the log.
     pub(super) fn reloaded(&self) -> Self {
         let mut other = Self::with(self.config.clone());
         other.now = self.now;

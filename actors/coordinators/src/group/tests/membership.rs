@@ -7,7 +7,7 @@ use crate::group::message::{LeaveRequest, LeavingMember, ListFilter};
 use crate::group::{GroupConfig, GroupState};
 
 #[test]
-fn a_heartbeat_is_judged_by_the_table() {
+fn a_heartbeat_is_validated_by_member_and_generation() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(1);
     let table = [
@@ -23,7 +23,7 @@ fn a_heartbeat_is_judged_by_the_table() {
 }
 
 #[test]
-fn a_silent_member_is_expelled_and_the_group_falls_empty() {
+fn a_member_without_heartbeats_is_removed_and_the_group_becomes_empty() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(1);
     harness.pass_ms(9_999);
@@ -37,7 +37,7 @@ fn a_silent_member_is_expelled_and_the_group_falls_empty() {
 }
 
 #[test]
-fn a_commit_shows_that_a_member_lives() {
+fn a_commit_renews_the_members_session() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(1);
     for _ in 0..5 {
@@ -47,7 +47,7 @@ fn a_commit_shows_that_a_member_lives() {
 }
 
 #[test]
-fn a_new_member_does_not_wait_for_ever_but_others_do() {
+fn only_a_new_member_times_out_while_its_join_is_parked() {
     let config = GroupConfig { new_member_join_timeout_ms: 20_000, ..GroupConfig::default() };
     let mut harness = Harness::with(config);
     let ids = harness.stable_group(2);
@@ -64,7 +64,7 @@ fn a_new_member_does_not_wait_for_ever_but_others_do() {
 }
 
 #[test]
-fn leaving_makes_the_rest_share_anew() {
+fn leaving_starts_a_rebalance() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(2);
     assert_eq!(harness.leave("nobody", None), ErrorCode::UnknownMemberId);
@@ -77,16 +77,16 @@ fn leaving_makes_the_rest_share_anew() {
 }
 
 #[test]
-fn who_leaves_while_parked_is_answered() {
+fn a_member_that_leaves_gets_a_reply_to_its_parked_request() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(2);
     let parked = harness.join(rejoin(&ids[0]));
     assert_eq!(harness.leave(&ids[0], None), ErrorCode::None);
     assert_eq!(harness.joined(parked).error, ErrorCode::UnknownMemberId);
-    // The other one is all there is.
+    // Only the other member remains.
     let parked = harness.join(rejoin(&ids[1]));
     assert_eq!(harness.joined(parked).generation, 2);
-    // It leads now; a follower that waits for its assignment and leaves is answered, too.
+    // It is now the leader. A follower that leaves during its SyncGroup gets a reply too.
     let follower = harness.join(old_style());
     let leader = harness.join(rejoin(&ids[1]));
     assert_eq!(harness.joined(leader).members.len(), 2);
@@ -97,7 +97,7 @@ fn who_leaves_while_parked_is_answered() {
 }
 
 #[test]
-fn a_member_id_given_out_can_be_given_back() {
+fn a_pending_member_can_leave() {
     let mut harness = Harness::new();
     harness.stable_group(1);
     let id = harness.join_now(new_style()).member_id;
@@ -107,7 +107,7 @@ fn a_member_id_given_out_can_be_given_back() {
 }
 
 #[test]
-fn an_unknown_groups_members_are_unknown_each() {
+fn each_member_of_an_unknown_group_is_reported_as_unknown() {
     let mut harness = Harness::new();
     let members = vec![LeavingMember::default(), LeavingMember::default()];
     let request = LeaveRequest { group_id: "nope".to_owned(), members };

@@ -21,7 +21,7 @@ fn send(harness: &mut Harness, request: CommitRequest) -> ErrorCode {
 }
 
 #[test]
-fn a_commit_is_judged_by_state_generation_and_member() {
+fn a_commit_is_validated_by_state_generation_and_member() {
     use GroupState::{CompletingRebalance, Empty, PreparingRebalance, Stable};
     let unknown = ErrorCode::UnknownMemberId;
     // state, the member is in the group, generation relative to the group's (none: -1), wanted
@@ -69,7 +69,7 @@ fn a_commit_is_judged_by_state_generation_and_member() {
 }
 
 #[test]
-fn a_client_without_a_group_makes_one_that_only_keeps_offsets() {
+fn a_commit_without_membership_creates_a_group_that_only_stores_offsets() {
     let mut harness = Harness::new();
     assert_eq!(harness.commit("", 3), ErrorCode::GroupIdNotFound);
     assert!(harness.groups.is_empty());
@@ -82,7 +82,7 @@ fn a_client_without_a_group_makes_one_that_only_keeps_offsets() {
 }
 
 #[test]
-fn what_was_committed_comes_back_also_after_a_reload() {
+fn committed_offsets_are_fetched_before_and_after_a_reload() {
     let mut harness = Harness::new();
     let mut request = commit("t", "", -1, 77);
     request.topics[0].topic_id = Uuid::ONE;
@@ -119,7 +119,7 @@ fn what_was_committed_comes_back_also_after_a_reload() {
 }
 
 #[test]
-fn metadata_too_large_is_refused_for_its_partition_only() {
+fn metadata_too_large_is_rejected_for_its_partition_only() {
     let mut harness = Harness::new();
     let mut request = commit("t", "", -1, 1);
     let metadata = |text: String| Some(text);
@@ -191,7 +191,7 @@ fn offsets_of_an_empty_group_age_from_the_moment_it_was_empty() {
 }
 
 #[test]
-fn offsets_of_topics_that_nobody_reads_any_more_age_from_their_commit() {
+fn offsets_of_unsubscribed_topics_age_from_their_commit() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(1);
     harness.commit_to("t", &ids[0], 1);
@@ -230,7 +230,7 @@ fn a_commit_may_bring_its_own_retention() {
 }
 
 #[test]
-fn a_topic_that_was_made_anew_has_no_offsets_of_its_predecessor() {
+fn a_recreated_topic_inherits_no_offsets() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 1);
     let mut request = commit("t", "", -1, 5);
@@ -244,7 +244,7 @@ fn a_topic_that_was_made_anew_has_no_offsets_of_its_predecessor() {
 }
 
 #[test]
-fn a_deleted_topics_offsets_go_with_it() {
+fn deleting_a_topic_deletes_its_offsets() {
     let mut harness = Harness::new();
     harness.commit_to("t", "", -1);
     harness.commit_to("other", "", -1);
@@ -257,7 +257,7 @@ fn a_deleted_topics_offsets_go_with_it() {
 }
 
 #[test]
-fn a_deletion_heard_of_late_spares_the_offsets_in_a_topic_of_the_same_name() {
+fn a_late_deletion_notice_keeps_the_offsets_of_a_recreated_topic() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 1);
     let mut request = commit("t", "", -1, 5);

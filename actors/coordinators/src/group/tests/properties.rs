@@ -7,7 +7,7 @@ use crate::group::message::*;
 use crate::group::{GroupConfig, Token};
 use odeon_model::ErrorCode;
 
-/// What a client may do; members are picked among all ids ever given out.
+/// A client's action. Members are chosen among all ids that were ever assigned.
 #[derive(Debug, Clone)]
 enum Event {
     Join { instance: Option<u8>, known: bool, sticky: bool },
@@ -46,15 +46,15 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// The clients' side: who was told what.
+/// The clients' view of the group.
 struct World {
     harness: Harness,
-    /// Member id, its generation as last told, its instance.
+    /// Each member's id, last known generation and instance id.
     members: Vec<(String, i32, Option<String>)>,
-    /// Parked and answered JoinGroups, with the instance that asked.
+    /// The JoinGroups whose replies have not been read, with their instance ids.
     asked: Vec<(Token, Option<String>)>,
     synced: Vec<Token>,
-    /// Leaders by generation, since the group was last made.
+    /// The leader of each generation since the group was last created.
     leaders: std::collections::HashMap<i32, String>,
 }
 
@@ -67,7 +67,7 @@ impl World {
         }
     }
 
-    /// Reads the answers that have come.
+    /// Reads the replies that have arrived.
     fn learn(&mut self) {
         for (token, instance) in std::mem::take(&mut self.asked) {
             let Some(reply) = self.harness.joins.remove(&token) else {
@@ -100,7 +100,7 @@ impl World {
             }
         }
         self.synced.retain(|token| self.harness.syncs.remove(token).is_none());
-        // Every request is parked or answered.
+        // Every request is parked or has a reply.
         let mut parked = self.harness.groups.parked();
         let mut waiting: Vec<Token> = self.asked.iter().map(|(token, _)| *token).collect();
         waiting.extend(&self.synced);
@@ -224,7 +224,7 @@ proptest! {
                 }
             }
         }
-        // When nobody says anything any more, everything ends.
+        // Without further requests, all members and timers expire.
         world.harness.pass_ms(400_000);
         world.learn();
         prop_assert!(world.asked.is_empty());

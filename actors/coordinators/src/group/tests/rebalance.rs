@@ -8,7 +8,7 @@ use crate::group::message::{JoinRequest, SyncRequest};
 use crate::group::{GroupConfig, GroupState};
 
 #[test]
-fn a_new_member_is_sent_back_with_its_id() {
+fn a_new_member_must_rejoin_with_its_assigned_id() {
     let mut harness = Harness::new();
     let reply = harness.join_now(new_style());
     assert_eq!(reply.error, ErrorCode::MemberIdRequired);
@@ -25,7 +25,7 @@ fn a_new_member_is_sent_back_with_its_id() {
 }
 
 #[test]
-fn a_member_id_that_does_not_come_back_is_forgotten_and_so_is_its_group() {
+fn an_unused_member_id_expires_with_its_group() {
     let mut harness = Harness::new();
     let id = harness.join_now(new_style()).member_id;
     assert_eq!(harness.groups.len(), 1);
@@ -63,7 +63,7 @@ fn the_first_rebalance_never_waits_longer_than_the_rebalance_timeout() {
 }
 
 #[test]
-fn a_refused_join_changes_nothing() {
+fn a_rejected_join_changes_nothing() {
     let table = [
         (JoinRequest { group_id: String::new(), ..old_style() }, ErrorCode::InvalidGroupId),
         (JoinRequest { group_id: "g".repeat(40_000), ..old_style() }, ErrorCode::InvalidGroupId),
@@ -94,7 +94,7 @@ fn a_refused_join_changes_nothing() {
 }
 
 #[test]
-fn a_member_that_shares_no_strategy_or_type_is_refused() {
+fn a_member_that_shares_no_strategy_or_type_is_rejected() {
     let mut harness = Harness::new();
     harness.stable_group(1);
     let other = JoinRequest { protocols: vec![("sticky".to_owned(), Bytes::new())], ..old_style() };
@@ -136,7 +136,7 @@ fn only_the_leader_sees_the_members() {
 }
 
 #[test]
-fn a_group_that_is_full_refuses_the_next_member() {
+fn a_group_that_is_full_rejects_the_next_member() {
     let mut harness = Harness::with(GroupConfig { max_size: 2, ..GroupConfig::default() });
     let (first, second) = (harness.join(old_style()), harness.join(old_style()));
     assert_eq!(harness.join_now(old_style()).error, ErrorCode::GroupMaxSizeReached);
@@ -150,7 +150,7 @@ fn a_group_that_is_full_refuses_the_next_member() {
 }
 
 #[test]
-fn a_group_loaded_above_its_limit_expels_the_last_to_rejoin() {
+fn a_group_loaded_above_its_limit_removes_the_last_to_rejoin() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(3);
     harness.config.max_size = 2;
@@ -178,7 +178,7 @@ fn a_second_member_makes_the_first_rejoin() {
 }
 
 #[test]
-fn a_member_that_does_not_rejoin_in_time_is_out() {
+fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(2);
     let first = harness.join(rejoin(&ids[0]));
@@ -204,7 +204,7 @@ fn a_leader_that_does_not_rejoin_is_replaced() {
 }
 
 #[test]
-fn members_that_do_not_sync_in_time_are_out() {
+fn members_that_do_not_sync_in_time_are_removed() {
     let mut harness = Harness::new();
     let tokens = [harness.join(old_style()), harness.join(old_style())];
     harness.pass_ms(6_000);
@@ -222,7 +222,7 @@ fn members_that_do_not_sync_in_time_are_out() {
 }
 
 #[test]
-fn a_sync_is_judged_by_the_table() {
+fn an_invalid_sync_gets_the_matching_error() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(1);
     let good = sync(&ids[0], 1);
@@ -249,7 +249,7 @@ fn a_sync_is_judged_by_the_table() {
 }
 
 #[test]
-fn a_rebalance_answers_those_who_wait_for_an_assignment() {
+fn a_rebalance_fails_the_parked_syncs() {
     let mut harness = Harness::new();
     let tokens = [harness.join(old_style()), harness.join(old_style())];
     harness.pass_ms(10_000);
@@ -261,7 +261,7 @@ fn a_rebalance_answers_those_who_wait_for_an_assignment() {
 }
 
 #[test]
-fn an_assignment_too_large_for_the_log_is_refused() {
+fn an_assignment_too_large_for_the_log_is_rejected() {
     let mut harness =
         Harness::with(GroupConfig { max_batch_bytes: 1_000, ..GroupConfig::default() });
     let token = harness.join(old_style());
@@ -275,14 +275,14 @@ fn an_assignment_too_large_for_the_log_is_refused() {
 }
 
 #[test]
-fn a_repeated_join_is_answered_by_the_table() {
+fn a_repeated_join_starts_a_rebalance_only_when_needed() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(2);
-    // A follower that says the same gets its generation again.
+    // A follower with unchanged metadata gets its generation again.
     let reply = harness.join_now(rejoin(&ids[1]));
     assert_eq!((reply.error, reply.generation), (ErrorCode::None, 1));
     assert!(reply.members.is_empty());
-    // The leader's makes a rebalance.
+    // The leader's JoinGroup starts a rebalance.
     let leader = harness.join(rejoin(&ids[0]));
     assert_eq!(harness.state(), GroupState::PreparingRebalance);
     // A newer JoinGroup takes the older one's place.
@@ -291,17 +291,17 @@ fn a_repeated_join_is_answered_by_the_table() {
     let other = harness.join(rejoin(&ids[1]));
     assert_eq!(harness.joined(newer).generation, 2);
     assert_eq!(harness.joined(other).generation, 2);
-    // While the assignment is awaited, the same again is the same answer.
+    // During the sync phase, a repeated request gets the same reply.
     let reply = harness.join_now(rejoin(&ids[0]));
     assert_eq!((reply.generation, reply.members.len()), (2, 2));
-    // Something else is a rebalance.
+    // Changed metadata starts a rebalance.
     let protocols = vec![("range".to_owned(), subscription("u"))];
     harness.join(JoinRequest { protocols, ..rejoin(&ids[0]) });
     assert_eq!(harness.state(), GroupState::PreparingRebalance);
 }
 
 #[test]
-fn a_reloaded_group_is_stable_and_its_members_must_show_that_they_live() {
+fn a_reloaded_group_is_stable_and_its_sessions_can_expire() {
     let mut harness = Harness::new();
     let ids = harness.stable_group(2);
     let mut harness = harness.reloaded();

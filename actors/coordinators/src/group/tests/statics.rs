@@ -1,4 +1,4 @@
-//! Static members: the tables.
+//! Static members of classic groups.
 
 use bytes::Bytes;
 use odeon_model::ErrorCode;
@@ -34,7 +34,7 @@ fn a_static_member_needs_no_second_round_and_is_named_after_its_instance() {
 }
 
 #[test]
-fn a_static_member_that_rejoins_keeps_its_share_without_a_rebalance() {
+fn a_static_member_that_rejoins_keeps_its_assignment_without_a_rebalance() {
     let mut harness = Harness::new();
     let [leader, follower] = stable_pair(&mut harness);
     let records = harness.log.len();
@@ -51,7 +51,7 @@ fn a_static_member_that_rejoins_keeps_its_share_without_a_rebalance() {
 }
 
 #[test]
-fn a_static_leader_that_rejoins_is_told_to_leave_the_assignment_alone() {
+fn a_static_leader_that_rejoins_skips_the_assignment() {
     // supports skip_assignment: skipped, shows itself as the leader, sees the members
     for (supports, wanted) in [(true, (true, true, 2)), (false, (false, false, 0))] {
         let mut harness = Harness::new();
@@ -89,7 +89,7 @@ fn the_old_holder_of_an_instance_is_fenced_everywhere() {
     let mut request = commit("t", &old, 1, 9);
     request.instance_id = instance_id;
     assert_eq!(harness.act(|groups, now, fx| groups.commit(now, request, fx)), Err(fenced));
-    // Without its instance id it is nobody.
+    // Without its instance id, the old member is unknown.
     assert_eq!(harness.heartbeat(&old, 1), ErrorCode::UnknownMemberId);
 }
 
@@ -170,16 +170,16 @@ fn static_members_outlive_a_rebalance_that_they_missed_until_their_session_ends(
 }
 
 #[test]
-fn static_members_that_want_no_time_to_rejoin_hold_up_nobody() {
+fn static_members_with_a_zero_rebalance_timeout_do_not_stall_the_coordinator() {
     let mut harness = Harness::new();
-    // The slower one's time counts for both as long as it is there.
+    // The longer rebalance timeout applies to both while its member is in the group.
     let tokens = [("a", 0), ("b", 60_000)].map(|(instance, rebalance_timeout_ms)| {
         harness.join(JoinRequest { rebalance_timeout_ms, ..static_member(instance) })
     });
     harness.pass_ms(5_000);
     let ids = harness.finish(&tokens);
     assert_eq!(harness.leave(&ids[1], Some("b")), ErrorCode::None);
-    // Nobody is back yet; time goes on all the same.
+    // No member has rejoined, and the timer must not spin.
     harness.pass_ms(3_000);
     assert_eq!(harness.state(), GroupState::PreparingRebalance);
     let back = harness.join(JoinRequest { member_id: ids[0].clone(), ..static_member("a") });

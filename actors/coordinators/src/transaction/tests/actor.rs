@@ -155,7 +155,7 @@ async fn markers_are_written_once_the_decision_is_committed() {
 }
 
 #[tokio::test]
-async fn a_coordinator_that_starts_over_ends_what_was_decided() {
+async fn a_restarted_coordinator_completes_prepared_transactions() {
     let world = World::start(MemoryLog::new()).await;
     let producer = world.init().await.unwrap();
     world.add(producer).await.unwrap();
@@ -169,7 +169,7 @@ async fn a_coordinator_that_starts_over_ends_what_was_decided() {
 }
 
 #[tokio::test]
-async fn a_decision_that_could_not_be_written_was_never_made() {
+async fn a_decision_whose_append_failed_has_no_effect() {
     let world = World::start(MemoryLog::new()).await;
     let producer = world.init().await.unwrap();
     world.add(producer).await.unwrap();

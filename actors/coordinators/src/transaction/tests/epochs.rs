@@ -72,7 +72,7 @@ fn a_timeout_at_the_last_epoch_fences_the_producer() {
 }
 
 #[test]
-fn a_producer_that_lost_its_sequence_goes_on_with_a_newer_epoch() {
+fn a_producer_that_lost_its_sequence_continues_with_a_newer_epoch() {
     for version in BOTH {
         let mut harness = Harness::new(version);
         let first = harness.init(None).unwrap();
@@ -174,7 +174,7 @@ fn the_next_coordinator_completes_a_prepared_transaction() {
 }
 
 #[test]
-fn an_id_that_nobody_uses_is_forgotten_and_an_open_one_is_not() {
+fn an_unused_id_expires_unless_its_transaction_is_open() {
     const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
     let mut harness = Harness::new(TransactionVersion::EpochBump);
     let producer = harness.init(None).unwrap();

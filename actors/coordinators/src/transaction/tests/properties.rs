@@ -1,4 +1,4 @@
-//! What holds whatever anybody asks in any order.
+//! Invariants that hold for any sequence of requests.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::producer_ids::Producer;
 use crate::transaction::message::TransactionState::*;
 use crate::transaction::message::TransactionVersion;
 
-/// What somebody does. A producer is named by how many were given out after it.
+/// An event. A producer is identified by the number of producers that were initialized after it.
 #[derive(Debug, Clone)]
 enum Step {
     TakeOver,
@@ -35,10 +35,10 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..80)
 }
 
-/// Runs the steps and watches.
+/// Runs the steps and checks the invariants.
 fn run(version: TransactionVersion, steps: Vec<Step>) {
     let mut harness = Harness::new(version);
-    // Everybody who was ever given the id, the last one last.
+    // All producers that have had the id, oldest first.
     let mut given = vec![harness.take_over()];
     // How each transaction was decided, by the producer of its markers.
     let mut decided: BTreeMap<Producer, bool> = BTreeMap::new();
@@ -75,7 +75,7 @@ fn run(version: TransactionVersion, steps: Vec<Step>) {
                 assert_eq!(harness.described(), before, "the log knows less than its coordinator");
             }
         }
-        // Without an epoch of its own, the next transaction has markers of the same name.
+        // Without an epoch bump, the next transaction's markers have the same producer and epoch.
         decided.retain(|producer, _| harness.endings.iter().any(|one| one.producer == *producer));
         for ending in &harness.endings {
             let known = decided.entry(ending.producer).or_insert(ending.commit);
@@ -88,7 +88,7 @@ fn run(version: TransactionVersion, steps: Vec<Step>) {
         let open = matches!(described.state, Ongoing) || is_ending;
         assert!(open || described.partitions.is_empty(), "{described:?}");
     }
-    // Nothing that came before keeps the next producer out for good.
+    // No history blocks the next producer permanently.
     let last = harness.take_over();
     harness.add(last, &[0]).unwrap();
     assert_eq!(harness.transactions.describe(ID).unwrap().state, Ongoing);
@@ -96,7 +96,7 @@ fn run(version: TransactionVersion, steps: Vec<Step>) {
 
 proptest! {
     #[test]
-    fn only_the_newest_producer_writes_and_no_decision_is_taken_back(steps in steps()) {
+    fn only_the_newest_producer_writes_and_no_outcome_changes(steps in steps()) {
         run(TransactionVersion::EpochBump, steps.clone());
         run(TransactionVersion::Classic, steps);
     }

@@ -1,4 +1,4 @@
-//! The bytes in the log: Kafka's.
+//! Tests that the records have Kafka's format.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::transaction::message::TransactionVersion;
 use crate::transaction::{Transactions, describe_record};
 
 #[test]
-fn what_is_written_is_laid_out_as_kafka_does_it() {
+fn records_have_kafkas_format() {
     let mut harness = Harness::new(TransactionVersion::EpochBump);
     let producer = harness.init(None).unwrap();
     let first = harness.log[0].clone();
@@ -26,7 +26,7 @@ fn what_is_written_is_laid_out_as_kafka_does_it() {
 }
 
 #[test]
-fn records_are_told_in_words() {
+fn records_are_described_as_text() {
     let mut harness = Harness::new(TransactionVersion::EpochBump);
     let producer = harness.init(None).unwrap();
     harness.add(producer, &[2, 5]).unwrap();
@@ -38,7 +38,7 @@ fn records_are_told_in_words() {
 }
 
 #[test]
-fn what_is_not_ours_is_skipped_and_what_is_broken_is_refused() {
+fn unknown_records_are_skipped_and_malformed_ones_are_rejected() {
     let mut transactions = Transactions::default();
     let foreign = Bytes::from_static(b"\0\x01\0\x01g");
     assert_eq!(transactions.apply(&foreign, None), Ok(false));

@@ -1,4 +1,4 @@
-//! What each state answers to each request: Kafka's own tables.
+//! Tests the response to each request in each state against Kafka's tables.
 
 use odeon_model::ErrorCode::{
     self, ConcurrentTransactions, InvalidProducerIdMapping, InvalidRequest,
@@ -12,7 +12,7 @@ use crate::transaction::message::TransactionVersion;
 
 const FINE: ErrorCode = ErrorCode::None;
 
-/// A bench whose id is in a state, and its producer as a client knows it.
+/// A harness whose id is in `state`, and its producer as a client knows it.
 fn harness_in(state: TransactionState, version: TransactionVersion) -> (Harness, Producer) {
     let mut harness = Harness::new(version);
     let mut producer = harness.init(None).unwrap();
@@ -42,7 +42,7 @@ fn code<T>(result: Result<T, ErrorCode>) -> ErrorCode {
 }
 
 #[test]
-fn an_end_is_answered_by_the_table_of_version_1() {
+fn end_txn_matches_kafka_in_each_state_of_version_1() {
     // state, abort, commit
     let table = [
         (Empty, InvalidTxnState, InvalidTxnState),
@@ -66,8 +66,8 @@ fn an_end_is_answered_by_the_table_of_version_1() {
 }
 
 #[test]
-fn an_end_is_answered_by_the_table_of_version_2() {
-    // Repeated: with the epoch before the one that the answer brought.
+fn end_txn_matches_kafka_in_each_state_of_version_2() {
+    // A repeated request has the epoch before the one in the response.
     // state, abort repeated, abort, commit repeated, commit
     let table = [
         (Empty, ProducerFenced, FINE, ProducerFenced, InvalidTxnState),
@@ -102,7 +102,7 @@ fn an_end_is_answered_by_the_table_of_version_2() {
             let ended = harness.end(asked, is_commit);
             assert_eq!(code(ended), wanted, "{state:?} {behind} behind, commit={is_commit}");
             if let Ok(next) = ended {
-                // A repeated request gets the same answer, a new one the next epoch.
+                // A repeated request gets the same response, and a new one gets the next epoch.
                 let epoch = current.epoch + 1 - behind;
                 assert_eq!(next, Producer::new(current.id, epoch), "{state:?}");
             }
@@ -111,7 +111,7 @@ fn an_end_is_answered_by_the_table_of_version_2() {
 }
 
 #[test]
-fn partitions_are_added_and_verified_by_the_table() {
+fn adding_and_verifying_partitions_matches_kafka_in_each_state() {
     for version in [TransactionVersion::Classic, TransactionVersion::EpochBump] {
         let table = [
             (Empty, FINE),
@@ -141,7 +141,7 @@ fn partitions_are_added_and_verified_by_the_table() {
 }
 
 #[test]
-fn an_id_is_taken_over_by_the_table() {
+fn init_producer_id_matches_kafka_in_each_state() {
     for version in [TransactionVersion::Classic, TransactionVersion::EpochBump] {
         let table = [
             (Empty, FINE),
@@ -163,7 +163,7 @@ fn an_id_is_taken_over_by_the_table() {
 }
 
 #[test]
-fn requests_that_make_no_sense_are_refused() {
+fn invalid_requests_are_rejected() {
     let mut harness = Harness::new(TransactionVersion::EpochBump);
     let nobody = Producer::new(1, 0);
     assert_eq!(harness.add(nobody, &[0]), Err(InvalidProducerIdMapping));

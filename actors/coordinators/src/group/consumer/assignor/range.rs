@@ -5,8 +5,7 @@ use odeon_model::{PartitionId, TopicId};
 use super::{Subscriber, readers};
 use crate::group::consumer::partitions::Partitions;
 
-/// Static members come first, by their instance id, so that they keep their ranges when others come
-/// and go.
+/// Static members come first, ordered by instance id, so that they keep their ranges when their member ids change.
 pub(super) fn assign(
     members: &[Subscriber],
     partition_count: impl Fn(TopicId) -> PartitionId,

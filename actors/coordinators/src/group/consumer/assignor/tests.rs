@@ -36,7 +36,7 @@ fn ranges_are_those_of_kafka() {
     let [b, a] = &shares[..] else { panic!() };
     assert_eq!(*a, share(&[(3, &[0, 1]), (2, &[0])]));
     assert_eq!(*b, share(&[(3, &[2]), (2, &[1])]));
-    // Members that read different things share each topic on its own.
+    // With different subscriptions, each topic is divided separately.
     let members = [member("a", &[3, 4]), member("b", &[2]), member("c", &[4, 2])];
     let shares = Assignor::Range.assign(&members, by_number);
     assert_eq!(shares[0], share(&[(3, &[0, 1, 2]), (4, &[0, 1])]));
@@ -67,7 +67,7 @@ fn an_assignor_is_known_by_its_name_and_by_that_of_its_class() {
     assert_eq!(Assignor::named("sticky"), None);
 }
 
-/// Each partition of a topic that somebody reads is with one of its readers.
+/// Checks that each partition of a subscribed topic is assigned to one of its subscribers.
 fn check_whole(
     members: &[Subscriber],
     shares: &[Partitions],
@@ -92,7 +92,7 @@ fn loads(shares: &[Partitions]) -> Vec<usize> {
 
 proptest! {
     #[test]
-    fn everything_is_given_and_whoever_had_it_keeps_it_where_that_is_fair(
+    fn the_assignment_is_complete_balanced_and_sticky(
         first in prop::collection::vec(prop::collection::btree_set(1..6u8, 0..5), 1..7),
         second in prop::collection::vec(prop::collection::btree_set(1..6u8, 0..5), 0..3),
         more in 0..9i32,
@@ -112,7 +112,7 @@ proptest! {
         let grown = |id| by_number(id) + more;
         let shares = Assignor::Uniform.assign(&members, grown);
         check_whole(&members, &shares, grown);
-        // Nobody could give one to somebody who has two less.
+        // No partition could move to a member that has at least two fewer.
         let loads = loads(&shares);
         for (giver, share) in shares.iter().enumerate() {
             for (taker, member) in members.iter().enumerate() {
@@ -123,7 +123,7 @@ proptest! {
     }
 
     #[test]
-    fn members_that_read_the_same_have_the_same_number_and_new_partitions_move_nothing(
+    fn equal_subscriptions_get_equal_counts_and_new_partitions_move_nothing(
         count in 1..8usize,
         before in 0..40i32,
         more in 0..40i32,

@@ -7,18 +7,18 @@ use odeon_model::{PartitionId, TopicId};
 use super::{Subscriber, readers};
 use crate::group::consumer::partitions::Partitions;
 
-/// After so many rounds over all topics it is good enough.
+/// The maximum number of balancing rounds over all topics.
 const ROUNDS_MAX: usize = 16;
 
-/// One topic while its partitions are given out.
+/// One topic's assignment in progress.
 struct Topic {
     id: TopicId,
-    /// Each reader's place among the members, and what it has of the topic.
+    /// Each subscriber's index among the members, and its partitions of the topic.
     readers: Vec<(usize, BTreeSet<PartitionId>)>,
 }
 
-/// Members keep what they had. What nobody has goes to those with the least, and then those with
-/// the most give to those with the least, as long as that makes them more alike.
+/// Members keep their previous partitions, and the least loaded get the unassigned ones. Partitions then move from the
+/// most to the least loaded members while that improves the balance.
 pub(super) fn assign(
     members: &[Subscriber],
     partition_count: impl Fn(TopicId) -> PartitionId,
@@ -28,7 +28,7 @@ pub(super) fn assign(
         .into_iter()
         .map(|(id, readers)| Topic::kept(id, &readers, members, partition_count(id), &mut loads))
         .collect();
-    // Where few may read, there is the least choice.
+    // Topics with few subscribers come first, because they leave the least choice.
     topics.sort_by_key(|topic| (topic.readers.len(), topic.id));
     for topic in &mut topics {
         topic.assign_unowned(partition_count(topic.id), &mut loads);
@@ -51,7 +51,7 @@ pub(super) fn assign(
 }
 
 impl Topic {
-    /// The topic with what its readers had of it, each partition once.
+    /// Starts from the subscribers' previous partitions, without duplicates.
     fn kept(
         id: TopicId,
         readers: &[usize],
@@ -70,10 +70,10 @@ impl Topic {
         Self { id, readers: readers.collect() }
     }
 
-    /// Gives what nobody has to the readers with the least.
+    /// Gives the unassigned partitions to the least loaded subscribers.
     fn assign_unowned(&mut self, count: PartitionId, loads: &mut [usize]) {
         let taken: BTreeSet<_> = self.readers.iter().flat_map(|(_, has)| has).copied().collect();
-        // The readers by what they have in all: the first gets the next partition.
+        // The subscribers by total load. The first gets the next partition.
         let mut queue: BTreeSet<(usize, usize)> = (self.readers.iter().enumerate())
             .map(|(reader, (place, _))| (loads[*place], reader))
             .collect();
@@ -88,7 +88,7 @@ impl Topic {
         }
     }
 
-    /// Moves partitions from readers with the most to those with the least; how many.
+    /// Moves partitions from the most to the least loaded subscribers. Returns the number of moves.
     fn balance(&mut self, loads: &mut [usize]) -> usize {
         let mut by_load: BTreeMap<usize, BTreeSet<usize>> = BTreeMap::new();
         for (reader, (place, _)) in self.readers.iter().enumerate() {
@@ -101,7 +101,7 @@ impl Topic {
             else {
                 return moved;
             };
-            // The one with the most that has anything of this topic to give.
+            // The most loaded subscriber that has a partition of this topic.
             let most = by_load.range(least + 2..).rev().find_map(|(load, set)| {
                 let gives = |reader: &&usize| !self.readers[**reader].1.is_empty();
                 set.iter().rev().find(gives).map(|reader| (*load, *reader))

@@ -1,11 +1,11 @@
-//! Consumers come and go; partitions change hands one by one.
+//! Consumers join and leave, and partitions move incrementally.
 
 use super::*;
 use crate::group::consumer::ConsumerGroupConfig;
 use crate::group::{Assignor, GroupConfig};
 
 #[test]
-fn a_consumer_alone_has_everything_with_its_first_heartbeat() {
+fn a_single_consumer_gets_all_partitions_with_its_first_heartbeat() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 3);
     let mut one = Consumer::new("a", &["t", "absent"]);
@@ -18,7 +18,7 @@ fn a_consumer_alone_has_everything_with_its_first_heartbeat() {
 }
 
 #[test]
-fn a_partition_changes_hands_when_its_holder_has_let_go_and_the_others_never_pause() {
+fn a_partition_moves_after_its_revocation_and_the_others_never_pause() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 4);
     let mut old = Consumer::new("a", &["t"]);
@@ -44,7 +44,7 @@ fn a_partition_changes_hands_when_its_holder_has_let_go_and_the_others_never_pau
 }
 
 #[test]
-fn new_partitions_go_out_and_nobody_gives_anything_up() {
+fn new_partitions_are_assigned_without_revocations() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 4);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
@@ -61,7 +61,7 @@ fn new_partitions_go_out_and_nobody_gives_anything_up() {
 }
 
 #[test]
-fn who_is_silent_or_gives_nothing_up_is_out_and_its_share_goes_to_the_others() {
+fn a_member_that_times_out_or_never_revokes_loses_its_partitions() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 2);
     let mut one = Consumer::new("a", &["t"]);
@@ -69,7 +69,7 @@ fn who_is_silent_or_gives_nothing_up_is_out_and_its_share_goes_to_the_others() {
     let mut other = Consumer::new("b", &["t"]);
     harness.pass_ms(2_000);
     other.follow(&mut harness);
-    // It hears that it has to give something up, lives on, and keeps it.
+    // The member keeps sending heartbeats, but never revokes its partitions.
     one.beat(&mut harness).unwrap();
     for _ in 0..12 {
         harness.pass_ms(5_000);
@@ -86,7 +86,7 @@ fn who_is_silent_or_gives_nothing_up_is_out_and_its_share_goes_to_the_others() {
 }
 
 #[test]
-fn who_leaves_is_out_at_once() {
+fn a_leaving_member_is_removed_immediately() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 2);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
@@ -103,7 +103,7 @@ fn who_leaves_is_out_at_once() {
 }
 
 #[test]
-fn a_lost_answer_is_given_again_and_any_other_old_epoch_is_fenced() {
+fn a_lost_response_is_repeated_and_any_other_old_epoch_is_fenced() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 2);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
@@ -111,7 +111,7 @@ fn a_lost_answer_is_given_again_and_any_other_old_epoch_is_fenced() {
     harness.grow_topic("t", 4);
     harness.pass_ms(5_000);
     let [one, _] = &mut all;
-    // The answer to this one is lost; the client says everything anew.
+    // This response is lost, so the client sends a full request.
     harness.consumer_heartbeat(one.request()).unwrap();
     one.reported = None;
     one.follow(&mut harness);
@@ -123,14 +123,15 @@ fn a_lost_answer_is_given_again_and_any_other_old_epoch_is_fenced() {
 }
 
 #[test]
-fn members_that_share_nothing_are_given_what_they_read() {
+fn members_with_disjoint_subscriptions_get_their_own_topics() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 3);
     harness.grow_topic("u", 3);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["u"])];
     harness.settle(&mut all);
     assert_eq!(all[0].running, of_t(0..3));
-    // One changes its mind: it stops at once, and gets the rest when the other has let go.
+    // A member changes its subscription. It revokes immediately, and gets new partitions after their owner's
+    // revocation.
     all[0].topics = Some(["u".to_owned()].into());
     all[0].reported = None;
     harness.settle(&mut all);
@@ -139,7 +140,7 @@ fn members_that_share_nothing_are_given_what_they_read() {
 }
 
 #[test]
-fn the_assignor_that_most_want_is_taken() {
+fn the_assignor_that_most_members_request_is_used() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 2);
     let asks = |id: &str, assignor: &str| ConsumerHeartbeatRequest {
@@ -155,7 +156,7 @@ fn the_assignor_that_most_want_is_taken() {
 }
 
 #[test]
-fn a_request_that_means_nothing_is_refused() {
+fn an_invalid_request_is_rejected() {
     let join = || Consumer::new("a", &["t"]).request();
     let cases: Vec<(&str, ConsumerHeartbeatRequest)> = vec![
         ("no group", ConsumerHeartbeatRequest { group_id: " ".into(), ..join() }),
@@ -179,7 +180,7 @@ fn a_request_that_means_nothing_is_refused() {
 }
 
 #[test]
-fn a_group_is_as_large_as_it_may_be_and_the_protocol_can_be_switched_off() {
+fn the_group_size_is_limited_and_the_protocol_can_be_disabled() {
     let with = |consumer| GroupConfig { consumer, ..GroupConfig::default() };
     let small = ConsumerGroupConfig {
         max_size: 1,
@@ -198,7 +199,7 @@ fn a_group_is_as_large_as_it_may_be_and_the_protocol_can_be_switched_off() {
 }
 
 #[test]
-fn a_group_is_listed_with_its_type_and_deleted_when_nobody_is_in_it() {
+fn a_group_is_listed_with_its_type_and_deleted_when_empty() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 1);
     let mut one = Consumer::new("a", &["t"]);
@@ -219,7 +220,7 @@ fn a_group_is_listed_with_its_type_and_deleted_when_nobody_is_in_it() {
 }
 
 #[test]
-fn another_coordinator_goes_on_where_this_one_was() {
+fn a_new_coordinator_resumes_from_the_log() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 4);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
@@ -235,7 +236,7 @@ fn another_coordinator_goes_on_where_this_one_was() {
 }
 
 #[test]
-fn heartbeats_are_wanted_less_often_where_many_send_them() {
+fn the_heartbeat_interval_grows_with_the_number_of_members() {
     for (members, interval_ms) in [(1, 1_000), (40, 2_000), (120, 5_000)] {
         let mut harness = Harness::new();
         let members = (0..members).map(|id| Consumer::new(&format!("{id}"), &["t"]));

@@ -36,7 +36,7 @@ impl Classic {
         JoinRequest { protocols: vec![("cooperative-sticky".to_owned(), metadata)], ..rejoin(id) }
     }
 
-    /// Joins a group whose coordinator shares, as often as it is told to.
+    /// Rejoins a consumer group until its coordinator stops requesting that.
     fn follow(&mut self, harness: &mut Harness) {
         for _ in 0..5 {
             match harness.heartbeat(&self.id, self.generation) {
@@ -197,7 +197,7 @@ fn a_classic_consumer_joins_a_group_of_consumers() {
 }
 
 #[test]
-fn a_group_stays_what_it_is_where_that_is_the_policy() {
+fn the_migration_policy_can_forbid_a_conversion() {
     let consumer = ConsumerGroupConfig {
         migration: MigrationPolicy::named("disabled"),
         ..ConsumerGroupConfig::default()

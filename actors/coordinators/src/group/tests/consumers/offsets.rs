@@ -1,4 +1,4 @@
-//! Who may commit and fetch offsets in a consumer group.
+//! Which members may commit and fetch offsets in a consumer group.
 
 use super::*;
 
@@ -39,7 +39,7 @@ fn a_member_commits_in_its_epoch_or_in_one_in_which_it_had_the_partition() {
 }
 
 #[test]
-fn who_lost_a_partition_cannot_commit_for_it_in_its_old_epoch() {
+fn a_member_that_lost_a_partition_cannot_commit_for_it_in_its_old_epoch() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 2);
     let mut all = [Consumer::new("a", &["t"]), Consumer::new("b", &["t"])];
@@ -52,7 +52,7 @@ fn who_lost_a_partition_cannot_commit_for_it_in_its_old_epoch() {
 }
 
 #[test]
-fn a_client_that_cannot_hear_of_epochs_does_not_commit_for_a_member() {
+fn a_client_without_member_epochs_cannot_commit_for_a_member() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 1);
     let mut one = Consumer::new("a", &["t"]);
@@ -84,7 +84,7 @@ fn a_member_fetches_offsets_in_its_epoch_and_administrators_do_so_always() {
 }
 
 #[test]
-fn offsets_of_a_quiet_partition_age_from_when_the_last_member_went() {
+fn offsets_of_an_idle_partition_age_from_when_the_last_member_left() {
     const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
     let mut harness = Harness::new();
     harness.grow_topic("t", 1);

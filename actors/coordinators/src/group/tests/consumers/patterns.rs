@@ -7,7 +7,7 @@ fn matching(pattern: &str) -> Consumer {
 }
 
 #[test]
-fn a_pattern_stands_for_the_topics_there_are_and_those_to_come() {
+fn a_pattern_matches_existing_and_future_topics() {
     let mut harness = Harness::new();
     harness.grow_topic("t-1", 1);
     harness.grow_topic("u", 1);
@@ -41,7 +41,7 @@ fn a_pattern_and_names_add_up_and_an_empty_pattern_ends_it() {
 }
 
 #[test]
-fn a_pattern_finds_nothing_that_its_consumer_may_not_see() {
+fn a_pattern_matches_only_authorized_topics() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 1);
     harness.grow_topic("secret", 1);
@@ -54,7 +54,7 @@ fn a_pattern_finds_nothing_that_its_consumer_may_not_see() {
 }
 
 #[test]
-fn what_is_no_pattern_is_refused() {
+fn a_malformed_pattern_is_rejected() {
     let refused = matching("(").beat(&mut Harness::new());
     assert_eq!(refused, Err(ErrorCode::InvalidRegularExpression));
 }

@@ -1,4 +1,4 @@
-//! Random histories of consumers that obey late, crash, lose answers and change their minds.
+//! Random histories of consumers that apply assignments late, crash, lose responses and change subscriptions.
 
 use proptest::prelude::*;
 
@@ -8,10 +8,10 @@ use super::*;
 enum Event {
     Beat,
     ApplyAssignment,
-    /// The coordinator hears it, and the answer is lost.
+    /// The coordinator handles a heartbeat, but the response is lost.
     LoseResponse,
     Leave,
-    /// It ends without a word, and begins under another id.
+    /// The consumer stops without leaving, and restarts with another id.
     Crash,
     Read(&'static [&'static str]),
 }
@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    /// No partition is worked on by two that are both in the group, whatever they have heard.
+    /// Checks that no two members consume the same partition.
     fn check(&self) {
         self.harness.groups.check();
         let group = self.harness.describe_consumers();
@@ -112,7 +112,7 @@ impl World {
         assert_eq!(distinct.len(), at_work.len(), "{:?}", self.consumers);
     }
 
-    /// Everybody follows from now on.
+    /// Runs all consumers without further faults.
     fn converge(&mut self) {
         for _ in 0..60 {
             self.harness.pass_ms(1_500);
@@ -150,7 +150,7 @@ proptest! {
         }
         world.converge();
         world.harness.pass_ms(100_000);
-        // Without offsets it is forgotten when those are next looked through, every ten minutes.
+        // A group without offsets is deleted by the next expiry check, which runs every ten minutes.
         let state = world.harness.describe_consumers().state;
         prop_assert!(["Empty", ""].contains(&state), "{state}");
         prop_assert_eq!(world.harness.groups.timers(), 0);

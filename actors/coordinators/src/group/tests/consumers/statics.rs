@@ -1,4 +1,4 @@
-//! Consumers that come back under a name of their own.
+//! Static members of consumer groups.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn leave_for_now(harness: &mut Harness, consumer: &mut Consumer) {
 }
 
 #[test]
-fn who_comes_back_finds_its_partitions_and_nobody_else_notices() {
+fn a_returning_static_member_keeps_its_partitions_without_a_rebalance() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 4);
     let mut all = [Consumer::static_one("a", "i"), Consumer::new("b", &["t"])];
@@ -27,7 +27,7 @@ fn who_comes_back_finds_its_partitions_and_nobody_else_notices() {
 }
 
 #[test]
-fn a_name_is_free_only_when_its_holder_has_left() {
+fn an_instance_id_is_free_only_after_its_member_has_left() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 1);
     let mut one = Consumer::static_one("a", "i");
@@ -40,7 +40,7 @@ fn a_name_is_free_only_when_its_holder_has_left() {
 }
 
 #[test]
-fn who_does_not_come_back_in_time_is_out() {
+fn a_static_member_that_does_not_return_in_time_is_removed() {
     let mut harness = Harness::new();
     harness.grow_topic("t", 2);
     let mut all = [Consumer::static_one("a", "i"), Consumer::new("b", &["t"])];
