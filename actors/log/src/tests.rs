@@ -118,7 +118,7 @@ impl Bed {
         self.dir.path().join("orders-3")
     }
 
-    /// Drops everything without a word, as a killed process does, and loads again.
+    /// Drops the manager without a shutdown, as a killed process does, and loads the log again.
     fn crash(&mut self) -> Log {
         self.manager = None;
         if let Some(sim) = &self.sim {
@@ -133,8 +133,7 @@ impl Bed {
         self.crash()
     }
 
-    /// Ends a simulated bed's log in a way that the generator chooses: stopped, killed or without power; loads
-    /// it again, or creates it where it was not yet on the disk.
+    /// Simulates a shutdown, a kill or a power loss at random. Then loads the log, or creates it if it was not durable.
     fn end_somehow(&mut self, rng: &Rng, config: LogConfig) -> Log {
         let log = match rng.below(3) {
             0 => Some(self.restart()),

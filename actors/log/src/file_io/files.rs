@@ -1,8 +1,8 @@
-//! Open files, of which only so many stay open.
+//! Limits the number of open files.
 //!
-//! A [`FileSlot`] is a file that is opened when it is needed. The [`FileCache`] closes the ones that
-//! were not used for long (second chance), so that the number of descriptors follows the setting and
-//! not the number of segments. A handle in use outlives its eviction, its renaming and its removal.
+//! A [`FileSlot`] is a file that is opened on demand. The [`FileCache`] closes those that were not used recently
+//! (second chance), so that the number of descriptors depends on the setting and not on the number of segments. A
+//! handle that is in use stays valid after its file is evicted, renamed or removed.
 
 use std::collections::{HashSet, VecDeque};
 use std::io::{self, IoSlice};
@@ -21,7 +21,7 @@ mod sparing;
 
 pub(crate) use sparing::SparingDisk;
 
-/// A folder whose path may change while its files are open.
+/// A directory whose path may change while its files are open.
 #[derive(Debug)]
 pub(crate) struct Folder {
     path: RwLock<PathBuf>,
@@ -36,7 +36,7 @@ impl Folder {
         read(&self.path).clone()
     }
 
-    /// The path of something in it.
+    /// The path of an entry in the directory.
     pub(crate) fn join(&self, name: &str) -> PathBuf {
         read(&self.path).join(name)
     }
@@ -66,7 +66,7 @@ impl FileCache {
         })
     }
 
-    /// The files that are open now.
+    /// The number of open files.
     pub(crate) fn open_files(&self) -> usize {
         self.open.load(Ordering::Relaxed)
     }
@@ -78,14 +78,14 @@ impl FileCache {
             self.shrink(&mut queue, self.capacity, Some(slot));
         }
         if queue.len() > self.capacity.saturating_mul(4) {
-            // Down to the open ones, each once, or the next file to be opened would have to look again.
+            // Remove closed files and duplicates, or the next open would have to prune the queue again.
             let mut seen = HashSet::new();
             let is_open = |slot: &Weak<FileSlot>| slot.upgrade().is_some_and(|slot| slot.is_open());
             queue.retain(|slot| is_open(slot) && seen.insert(slot.as_ptr()));
         }
     }
 
-    /// Closes some of the files that were not used for the longest time; how many.
+    /// Closes some of the least recently used files, and returns their number.
     pub(crate) fn close_idle(&self) -> usize {
         let before = self.open_files();
         let fewer = before.saturating_sub((before / 8).max(16));
@@ -93,8 +93,8 @@ impl FileCache {
         before.saturating_sub(self.open_files())
     }
 
-    /// Closes files until only `most` are open. Waits for nobody who opens one: that one may be
-    /// waiting for the queue.
+    /// Closes files until only `most` are open. Skips a file that another thread is opening, because that thread may be
+    /// waiting for the queue's lock.
     fn shrink(
         &self,
         queue: &mut VecDeque<Weak<FileSlot>>,
@@ -232,12 +232,12 @@ impl FileSlot {
         self.forget(&mut lock(&self.handle));
     }
 
-    /// Also true while somebody may be opening it, who is not waited for.
+    /// Does not block, so it also returns true while another thread may be opening the file.
     fn is_open(&self) -> bool {
         !self.handle.try_lock().is_ok_and(|handle| handle.is_none())
     }
 
-    /// As [`FileSlot::close`]; false if somebody is opening it.
+    /// As [`FileSlot::close`], but returns false if another thread is opening the file.
     fn try_close(&self) -> bool {
         match self.handle.try_lock() {
             Ok(mut handle) => self.forget(&mut handle),
@@ -253,9 +253,9 @@ impl FileSlot {
         }
     }
 
-    /// Moves the file to another name in the same folder; a missing file stays missing.
+    /// Renames the file within its directory. A missing file stays missing.
     pub(crate) fn rename(&self, new_name: String) -> Result<()> {
-        // Nobody opens what gets the old name next.
+        // Without this lock, a concurrent open could get another file that has taken the old name.
         let _not_opened = lock(&self.handle);
         let mut name = lock(&self.name);
         let (from, to) = (self.folder.join(&name), self.folder.join(&new_name));
@@ -285,8 +285,8 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Empties a file; whether there was anything in it. One that is empty is left alone: ext4 writes a file
-/// that was cut to nothing to the disk as soon as it is closed, even a new one.
+/// Empties a file, and returns whether it had content. An empty file is not truncated, because ext4 writes out a file
+/// that was truncated to zero as soon as it is closed, even a new one.
 pub(crate) fn empty(file: &dyn DiskFile, path: &Path) -> Result<bool> {
     let is_filled = file.len().at("reading the size of", path)? > 0;
     if is_filled {
@@ -348,7 +348,7 @@ mod tests {
         let slot = |number: u32| FileSlot::new(&folder, number.to_string(), &disk, &cache);
         let slots: Vec<_> = (0..100).map(slot).collect();
         slots[0].create().unwrap();
-        // As a stop goes through all logs, and then the same file again and again.
+        // Visit all files as a shutdown does, and then one file repeatedly.
         for slot in slots[1..].iter().chain([&slots[1]; 100]) {
             slot.create().unwrap();
             slot.close();

@@ -1,4 +1,4 @@
-//! The second step of appending: what was staged goes to the file.
+//! The second step of an append: writes the staged batches to their segments.
 
 use std::io::IoSlice;
 use std::sync::atomic::Ordering;
@@ -51,7 +51,7 @@ impl Shared {
 }
 
 impl LogWriter {
-    /// Takes back everything staged and not written.
+    /// Drops all batches that are staged but not written.
     ///
     /// # Errors
     /// `Fenced`, `Closed`, `Offline`.
@@ -61,14 +61,12 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Writes everything staged and publishes the new log end. Blocks on the disk's cache, not on
-    /// the disk itself.
+    /// Writes the staged batches and publishes the new log end. Blocks on the page cache, but does not sync.
     ///
     /// # Errors
-    /// `Fenced`: nothing was written by this call. `Io`: what did not reach the log is taken back;
-    /// all but a full disk takes the directory offline. Batches before the failure may be in the
-    /// log: to the clients of this call the outcome is unknown. A disk is full for records before it is
-    /// for what else a node writes.
+    /// `Fenced`: this call wrote nothing. `Io`: the unwritten batches are dropped, and any cause but a lack of space or
+    /// file descriptors takes the directory offline. Earlier batches may be in the log, so the outcome is unknown to
+    /// their clients. The disk counts as full when only its headroom is left.
     pub fn write(&mut self) -> Result<Written> {
         self.write_with(Deferral::Forbidden)
     }
@@ -193,7 +191,7 @@ impl LogWriter {
         core.unsynced.size_bytes += bytes;
         core.growth.add(bytes);
         if !is_deferred && let Err(error) = file.write_all_at(&slices, start) {
-            // Nothing of it may stay behind the end: the next write could be shorter.
+            // Remove the partial write. A shorter next write would leave the rest of it after the log end.
             if let Err(worse) = file.set_len(start) {
                 shared.dir().fail(&format!("cannot roll back a failed write: {worse}"));
             }
@@ -212,7 +210,7 @@ impl LogWriter {
                 None => Ok(()),
             });
             if let Err(error) = noted {
-                // The batches are in the file: an index that cannot be kept ends the directory.
+                // The batches are already in the file, so only recovery can make the indexes agree with it.
                 shared.dir().fail(&format!("cannot update an index: {error}"));
                 return Err(error);
             }
@@ -285,7 +283,7 @@ impl LogWriter {
 
     pub(crate) fn roll_locked(&self, core: &mut Core) -> Result<bool> {
         if !core.staged.is_empty() {
-            // Staged batches have their places already.
+            // The staged batches have already been assigned to segments.
             return Ok(false);
         }
         let end = self.shared.view.log_end();

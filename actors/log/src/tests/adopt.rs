@@ -1,4 +1,4 @@
-//! Partitions that another process wrote are taken over, and strays are kept.
+//! Imports partitions that another process wrote, and keeps strays.
 
 use super::transactions::with_aborted;
 use super::*;
@@ -59,7 +59,7 @@ fn change(path: &Path, work: impl FnOnce(&mut Vec<u8>)) {
     std::fs::write(path, bytes).unwrap();
 }
 
-/// What was written by [`written`] is in the log, and the log goes on as if it had always been here.
+/// Checks that the log has the records of [`written`], and continues after them.
 fn check_taken(log: &Log, end: i64) {
     let reader = log.reader();
     assert_eq!((log.view().log_start(), log.view().log_end()), (40, end));
@@ -164,7 +164,7 @@ fn damage_is_refused_and_nothing_is_taken() {
         }
         change(&path, |bytes| bytes[65] ^= 1);
     }
-    // Its end goes behind the check's back.
+    // The source loses its end after it was checked.
     let adopted = adoption(&found, false).unwrap();
     let last = source.folder().join(&files[files.len() - 1]);
     change(&last, |bytes| bytes.truncate(70));

@@ -1,5 +1,5 @@
-//! What a reader of committed records sees: transactions of several producers over rolls, retention, cuts,
-//! moves of the high watermark, restarts and power cuts, against a list that remembers everything.
+//! Compares what a `read_committed` consumer sees with a list of all batches. Several producers write transactions
+//! across rolls, retention, truncations, changes of the high watermark, restarts and power losses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Compaction: what stays, what goes when, and what a killed process leaves.
+//! Compaction: which records are kept, when the others are removed, and recovery after a kill.
 
 use odeon_records::{BatchHeader, Compression, Limits, records};
 
@@ -38,7 +38,7 @@ pub(super) fn pairs(builder: BatchBuilder, pairs: &[Pair]) -> PreparedBatch {
     PreparedBatch::from_trusted(Bytes::from(builder.build().unwrap())).unwrap()
 }
 
-/// Cleans a log until nothing more is due; what the first cleaning did.
+/// Compacts a log until no pass is due. Returns the result of the first pass.
 fn clean(bed: &Bed, log: &Log) -> Option<Cleaned> {
     let mut first = None;
     loop {
@@ -135,7 +135,7 @@ fn what_is_closed_and_on_disk_is_cleaned_before_the_next_regular_checkpoint() {
     assert_eq!(all_content(&log), [(1, (1, Some(1)))]);
 }
 
-/// Appends a batch, cleans, and looks whether key 1 has a tombstone.
+/// Appends a batch, compacts, and returns whether key 1 has a tombstone.
 fn has_tombstone_after(bed: &Bed, writer: &mut LogWriter, records: &[Pair]) -> bool {
     let log = writer.log();
     append(writer, pairs(BatchBuilder::new(), records));
@@ -178,7 +178,7 @@ fn a_log_is_not_taken_for_as_clean_as_the_last_one_of_its_name() {
     let mut writer = log.take_lease(lease(0)).unwrap();
     append(&mut writer, pairs(BatchBuilder::new(), &[(1, Some(0))]));
     append(&mut writer, pairs(BatchBuilder::new(), &[(1, None)]));
-    // The tombstone would go, and leave what it had deleted.
+    // With an inherited checkpoint, the tombstone would be removed without the record that it deletes.
     for other in 2..9 {
         has_tombstone_after(&bed, &mut writer, &[(other, Some(0))]);
     }
@@ -217,7 +217,7 @@ fn aborted_records_go_at_once_and_markers_when_nothing_is_left_of_their_transact
     };
     assert_eq!(markers(), [3, 4, 7]);
     for (round, left) in (0..).zip([&[3, 4, 7][..], &[7]]) {
-        // Another epoch, so that these are not what is remembered of their producers.
+        // Use a new epoch, so that the earlier batches are not kept as their producers' last ones.
         for id in [1, 2] {
             let newer =
                 pairs(BatchBuilder::new().producer(id, 1, round), &[(id as u8 + 10, Some(0))]);

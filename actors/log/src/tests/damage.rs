@@ -1,4 +1,4 @@
-//! What a torn, lost or mangled file does to a log.
+//! Recovery from torn, missing and corrupt files.
 
 mod every_file;
 mod repair;
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use super::*;
 
-/// The files of a folder, to be put back.
+/// Copies a directory's files, so that they can be restored.
 fn save(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let entries = list(folder);
     entries.into_iter().map(|p| (p.clone(), read_file(&p))).collect()
@@ -58,7 +58,7 @@ fn bed_with_a_tail() -> (Bed, PathBuf, usize) {
 
 const SYNCED: [(i64, i32); 3] = [(0, 2), (2, 2), (4, 2)];
 
-/// After any damage to the tail: what was synced is there, nothing torn is, and the log goes on.
+/// Checks that recovery keeps the synced batches, drops the torn one, and leaves the log writable.
 fn check_recovery(bed: &mut Bed, what: &str) {
     let log = bed.crash();
     let found = read_from(&log.reader(), 0);
@@ -158,7 +158,7 @@ fn lost_synced_records_are_reported() {
     let bytes = read_file(&path);
     write_file(&path, &bytes[..bytes.len() - size - 1]);
     assert!(bed.load().recovered[0].1.lost_synced);
-    // A second start finds nothing wrong, and tells it all the same.
+    // A second start finds no new loss, but still reports the earlier one.
     assert!(bed.load().recovered.iter().all(|log| !log.1.lost_synced));
     let losses = vec![(partition(), TOPIC_ID)];
     assert_eq!(bed.manager().losses(), losses);
@@ -299,7 +299,7 @@ fn what_an_interrupted_compaction_left_is_resolved() {
     bed.manager = None;
     let (folder, first) = (bed.folder(), format!("{:020}", 0));
     let at = |suffix: &str| folder.join(format!("{first}{suffix}"));
-    // Unfinished output and removed files count for nothing.
+    // Recovery discards unfinished output and deleted files.
     write_file(&at(".log.cleaned"), b"half");
     write_file(&at(".log.deleted"), b"gone");
     write_file(&folder.join(format!("{:020}.index.swap", 4)), b"stale");

@@ -100,7 +100,7 @@ fn a_directory_has_its_id_before_its_node_joins_a_cluster() {
     let other = manager.join_cluster("d").unwrap_err();
     assert!(matches!(other, LogError::WrongOwner { key: "cluster.id", .. }), "{other}");
     drop(manager);
-    // A directory that comes later is the cluster's at once.
+    // A directory that is added later joins the cluster immediately.
     let manager = dirs.open_in(&["z", "a", "b"], 1, None).unwrap();
     assert_eq!(manager.cluster_id().as_deref(), Some("c"));
     assert_eq!(ids(&manager)[1..], before);
@@ -164,7 +164,7 @@ fn a_deleted_log_is_closed_at_once_and_gone_later() {
     assert!(matches!(writer.write().unwrap_err(), LogError::Closed { .. }));
     assert!(matches!(log.reader().read(0, 9, 9, true).unwrap_err(), LogError::Closed { .. }));
     assert!(manager.get(&topic(0)).is_none());
-    // The name is free for another topic at once.
+    // Another topic can use the name immediately.
     manager.create(&topic(0), Uuid::ONE, LogConfig::default()).unwrap();
     assert_eq!(manager.run_deletions(), 0);
     assert!(manager.next_deletion().unwrap() > Duration::from_secs(50));
@@ -173,7 +173,7 @@ fn a_deleted_log_is_closed_at_once_and_gone_later() {
     manager.delete(&topic(0)).unwrap();
     assert!(manager.next_deletion().unwrap() < Duration::from_secs(50));
     assert_eq!(manager.run_deletions(), 1);
-    // A sync that was under way harms nobody; after a restart the rest goes too.
+    // A sync that was in flight takes no directory offline. A restart removes the remaining files.
     assert!(writer.complete_sync(job.run()).is_err());
     assert!(manager.directories().all(|dir| !dir.is_offline()));
     drop(manager);
@@ -243,7 +243,7 @@ fn a_failing_directory_goes_offline_alone() {
     let done = writer.sync_job().unwrap().unwrap().run();
     assert!(matches!(writer.complete_sync(done).unwrap_err(), LogError::Io { .. }));
     dirs.faults.lock().unwrap().syncs = None;
-    // Never tried again, even though the disk would do it now.
+    // The sync is never retried, even though it would succeed now.
     assert!(matches!(writer.sync_job().unwrap_err(), LogError::Offline { .. }));
     assert!(matches!(
         writer.stage(batch(1), Origin::Client).unwrap_err(),
@@ -255,7 +255,7 @@ fn a_failing_directory_goes_offline_alone() {
     ));
     assert_eq!(logs[broken].view().flushed(), 1);
     append(&mut writers[1 - broken], batch(1));
-    // New ones go to the other; only that one is clean afterwards.
+    // New logs use the other directory, and only that one is marked clean.
     for n in 2..4 {
         let log = manager.create(&topic(n), TOPIC_ID, LogConfig::default()).unwrap();
         assert!(log.folder().starts_with(dirs.path("b")));
@@ -287,7 +287,7 @@ fn a_full_disk_takes_back_the_write_and_goes_on_later() {
     dirs.faults.lock().unwrap().writes = None;
     assert_eq!(append(&mut writer, idempotent(0, 2, 2)).base_offset, 2);
     assert_eq!(read_from(&log.reader(), 0), [(0, 2), (2, 2)]);
-    // Any other failure is the directory's end.
+    // Any other failure takes the directory offline.
     dirs.fail_writes("a", io::ErrorKind::Other);
     writer.stage(batch(1), Origin::Client).unwrap();
     assert!(matches!(writer.write().unwrap_err(), LogError::Io { .. }));
@@ -343,7 +343,7 @@ fn a_log_is_cut_on_a_full_disk_and_what_belongs_to_it_is_saved_later() {
     assert_eq!(log.reader().latest_epoch().unwrap().epoch, 1);
     dirs.faults.lock().unwrap().writes = None;
     writer.begin_epoch().unwrap();
-    // The batch that was cut is none that was seen.
+    // The truncated batch does not make its retry a duplicate.
     assert!(!append(&mut writer, idempotent(0, 2, 3)).duplicate);
     manager.checkpoint();
     drop((writer, log, manager));
@@ -380,7 +380,7 @@ fn a_clean_start_reads_no_records() {
     assert_eq!(of_logs, 20);
     assert!(manager.logs().iter().all(|log| log.view().log_end() == 5));
     assert!(manager.open_files() <= 50);
-    // The mark counts once.
+    // The clean-shutdown marker is valid for one start.
     drop(manager);
     assert_eq!(dirs.open(&["a"], 1, "c").unwrap().load_all().unwrap().unclean_dirs, 1);
 }
@@ -393,7 +393,7 @@ fn half_made_folders_and_strangers_are_left_out() {
     for name in ["half-0", "__cluster_metadata-0", "raft", "x-future"] {
         std::fs::create_dir(dirs.path("a").join(name)).unwrap();
     }
-    // Other people's, with names like ours.
+    // Unrelated directories whose names resemble those of logs.
     let strangers = ["backup-2024/notes", "node-1/orders-0/x", "do-not-delete/x"];
     for file in strangers.map(|file| dirs.path("a").join(file)) {
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -444,7 +444,7 @@ fn a_partition_is_made_anew_after_its_directory_failed_and_found_when_that_is_ba
     let mut writer = log.take_lease(lease(1)).unwrap();
     append(&mut writer, idempotent(0, 0, 4));
     drop((writer, log, manager));
-    // The old one is found first, and set aside by whoever knows the topic.
+    // The old log is found first. The caller, which knows the topic id, makes it a stray.
     let manager = dirs.open(&["a", "b"], 1, "c").unwrap();
     assert_eq!(manager.load_all().unwrap().failed.len(), 1);
     let found = manager.get(&topic(0)).unwrap();

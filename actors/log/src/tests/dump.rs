@@ -1,4 +1,4 @@
-//! What a dump says of sound files, and what of damaged ones.
+//! Dumps of intact and corrupt files.
 
 use super::transactions::{marker, unnumbered};
 use super::*;

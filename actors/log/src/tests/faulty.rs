@@ -7,7 +7,7 @@ use odeon_kernel::sim::{DiskFault, DiskOp};
 
 use super::*;
 
-/// A disk that refuses what touches a path.
+/// A disk that fails the operations on a path.
 #[derive(Debug, Default)]
 pub(super) struct FaultyDisk {
     pub(super) faults: Arc<Mutex<Faults>>,
@@ -18,7 +18,7 @@ pub(super) struct Faults {
     pub(super) writes: Option<(PathBuf, io::ErrorKind)>,
     pub(super) syncs: Option<PathBuf>,
     pub(super) reads: Vec<PathBuf>,
-    /// Nothing is in memory.
+    /// Whether every read misses the page cache.
     pub(super) cold: bool,
     /// A name exists if it does in lower case.
     pub(super) ignores_case: bool,

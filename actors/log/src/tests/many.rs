@@ -1,4 +1,4 @@
-//! What must cost little, because a node may have tens of thousands of logs.
+//! Operations that must be cheap, because a node may have tens of thousands of logs.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -31,7 +31,7 @@ fn killed_in_a_new_epoch() -> (Bed, SimDisk) {
     (bed, disk)
 }
 
-/// What is written, synced and renamed of the epochs' files during `work`.
+/// Returns the writes, syncs and renames of epoch checkpoints during `work`.
 fn done_to_epochs(disk: &SimDisk, work: impl FnOnce()) -> Vec<DiskOp> {
     let done: Arc<Mutex<Vec<DiskOp>>> = Arc::default();
     let noted = done.clone();

@@ -1,4 +1,4 @@
-//! Power cuts: of what was not synced any part may survive, and what was acknowledged must.
+//! Power loss: any part of the unsynced data may survive, and all acknowledged data must.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use odeon_kernel::sim::{DiskFault, DiskOp, IgnoredSync};
 
 use super::*;
 
-/// What the outside knows: the offset is also the sequence of the one producer there is.
+/// The state that clients have observed. There is one producer, whose sequence equals the offset.
 #[derive(Debug, Default)]
 struct Known {
     batches: Vec<(i64, i32)>,
     start: i64,
     end: i64,
     acked: i64,
-    /// The log began anew here: all records were lost before any was acknowledged.
+    /// The log restarted at this offset, because all records were lost before any was acknowledged.
     forgotten_at: i64,
 }
 
@@ -89,7 +89,7 @@ impl Run {
         self.known.acked = log.view().flushed();
     }
 
-    /// The power goes, at a random moment of what went before.
+    /// Simulates a power loss at a random point of the preceding operations.
     fn cut(&mut self) -> std::result::Result<Log, String> {
         self.bed.manager = None;
         let seed = self.rng.next_u64();
@@ -141,7 +141,7 @@ impl Run {
         Ok(())
     }
 
-    /// The producer goes on where the log ends, and nowhere else.
+    /// Checks that the producer can continue only at the log end.
     fn check_producer(&self, writer: &mut LogWriter) -> std::result::Result<(), String> {
         let end = self.known.end as i32;
         for (sequence, fine) in [(end + 1, self.known.end == self.known.forgotten_at), (end, true)]

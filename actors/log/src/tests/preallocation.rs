@@ -1,4 +1,4 @@
-//! Segments that are made ahead.
+//! Preallocated segments.
 
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn writer_of(bed: &Bed, sync: SyncMode) -> LogWriter {
     log.take_lease(lease(0)).unwrap()
 }
 
-/// Writes so many batches, and syncs each time that there are `a_sync` more.
+/// Writes `batches` batches, and syncs after every `a_sync` of them.
 fn flow(writer: &mut LogWriter, batches: usize, a_sync: usize) {
     for number in 1..=batches {
         let batch = batch_at(&[1], BATCH_BYTES);
@@ -33,7 +33,7 @@ fn flow(writer: &mut LogWriter, batches: usize, a_sync: usize) {
     }
 }
 
-/// For each segment, whether more than 8 MiB of blocks lie behind its end.
+/// For each segment, whether more than 8 MiB of blocks are reserved after its end.
 fn reserves(bed: &Bed) -> Vec<bool> {
     let has_reserve = |name: &String| {
         let file = std::fs::metadata(bed.folder().join(name)).unwrap();
@@ -42,12 +42,12 @@ fn reserves(bed: &Bed) -> Vec<bool> {
     bed.files(".log").iter().map(has_reserve).collect()
 }
 
-/// What the directory counts as reserved.
+/// The bytes that the directory counts as reserved.
 fn counted_bytes(writer: &LogWriter) -> u64 {
     writer.log().directory().ahead.count(0)
 }
 
-/// Looks at it at that second, and does what follows from that.
+/// Runs any log maintenance that is due at that second.
 fn keep(writer: &mut LogWriter, second: u64) {
     let now = Duration::from_secs(second);
     if writer.needs_upkeep(0, now, 0).unwrap() {
@@ -55,7 +55,7 @@ fn keep(writer: &mut LogWriter, second: u64) {
     }
 }
 
-/// Two looks without a write between them.
+/// Runs maintenance twice without a write in between.
 fn idle(writer: &mut LogWriter) {
     keep(writer, 10);
     assert!(!writer.log().reader().is_at_rest(0));

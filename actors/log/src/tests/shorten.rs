@@ -114,7 +114,7 @@ fn removed_files_wait_and_then_go() {
     let early = log.shared.segments();
     writer.apply_retention(2500, NOW, 30).unwrap();
     assert_eq!(bed.files(".log.deleted").len(), 2);
-    // A read that had begun goes on, although the file has another name by now.
+    // A read in progress continues, although the file has been renamed.
     early[0].close();
     assert!(early[0].find(5).unwrap().is_some());
     assert_eq!(writer.next_deletion().unwrap(), Some(NOW + Duration::from_secs(1)));

@@ -6,7 +6,7 @@ use odeon_kernel::sim::DiskOp;
 
 use super::*;
 
-/// What a socket takes of a part, in as many steps as it needs.
+/// Sends a file range through a socket, and returns the received bytes.
 fn sent(mut part: LogPart) -> std::io::Result<Vec<u8>> {
     let (mut ours, mut theirs) = UnixStream::pair()?;
     ours.set_nonblocking(true)?;
@@ -51,7 +51,7 @@ fn a_socket_takes_what_a_reader_reads() {
         let (mut offset, mut parts) = (0, 0);
         while offset < bound {
             let read = reader.read(offset, max_bytes, bound, false).unwrap();
-            // Where it begins is known from the read before.
+            // The previous read has cached the position.
             if let Some(part) = reader.part(offset, max_bytes, bound).unwrap() {
                 let size = part.size_bytes();
                 assert!(size <= max_bytes && part.next_offset() <= read.next_offset);
@@ -79,11 +79,11 @@ fn what_is_better_read_is_no_part() {
         part.is_some()
     };
     assert!(is_part(0, 1 << 20, 100));
-    // Little is asked for, or little is there.
+    // The request or the available data is too small.
     assert!(!is_part(0, 60_000, 100));
     assert!(!is_part(0, 1 << 20, 30));
     assert!(!is_part(80, 1 << 20, 100));
-    // A place that only an index knows.
+    // This position needs an index lookup.
     assert!(!is_part(5, 1 << 20, 100));
     for _ in 0..1_000 {
         append(&mut writer, batch(10));

@@ -1,5 +1,5 @@
-//! A log that is cleaned while it is written, cut, rolled and restarted, against a list that remembers
-//! everything: committed readers find the newest record of each key, and producers go on.
+//! Compares a log with a list of all its records while it is compacted, written, truncated, rolled and restarted. A
+//! `read_committed` consumer must find the latest record of each key, and producers must be able to continue.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ struct Entry {
     producer: i64,
 }
 
-/// A batch of a producer: where it began, its sequence and its records.
+/// A producer's batch: its base offset, sequence and records.
 type Sent = (i64, i32, Vec<Pair>);
 
 struct Run {
@@ -24,7 +24,7 @@ struct Run {
     markers: Vec<(i64, i64, bool)>,
     sent: BTreeMap<i64, Vec<Sent>>,
     cleaning: Option<Cleaning>,
-    /// Everything behind it is there.
+    /// No record after this offset has been removed.
     clean_to: i64,
     cleanings: usize,
     values: i64,
@@ -92,7 +92,7 @@ impl Run {
         last.map_or(0, |(_, sequence, records)| sequence + records.len() as i32)
     }
 
-    /// Whether a record is committed; none while that is open.
+    /// Whether a record is committed; `None` while its transaction is open.
     fn outcome(&self, entry: &Entry) -> Option<bool> {
         if entry.producer < TRANSACTIONAL {
             return Some(true);
@@ -102,7 +102,7 @@ impl Run {
         end.map(|marker| marker.2)
     }
 
-    /// What a reader of committed records finds, fetch by fetch.
+    /// Returns the records that a `read_committed` consumer gets.
     fn committed(&self, log: &Log, stable: i64) -> Vec<(i64, Pair)> {
         let (reader, mut offset) = (log.reader(), log.view().log_start());
         let mut found = Vec::new();
@@ -158,7 +158,7 @@ impl Run {
         assert_eq!(newest(&mut found.into_iter()), wanted);
     }
 
-    /// Each producer goes on after its last batch, and a retry of that is one.
+    /// Checks that each producer can continue after its last batch, and that a retry of that batch is a duplicate.
     fn check_producers(&self, writer: &mut LogWriter) {
         for (producer, sent) in &self.sent {
             let Some((base, sequence, records)) = sent.last() else {
@@ -173,7 +173,7 @@ impl Run {
         }
     }
 
-    /// Begins a cleaning or goes on with it.
+    /// Starts or continues a compaction pass.
     fn clean(&mut self, log: &Log) {
         let Some(cleaning) = &mut self.cleaning else {
             self.bed.manager().checkpoint();
@@ -182,7 +182,7 @@ impl Run {
                 let limits = CleaningLimits { keys_bytes: self.rng.below(800), ..LIMITS };
                 let begun = self.bed.manager().begin_cleaning(log, &dirt, limits);
                 self.cleaning = Some(begun.unwrap());
-                // It may be part of the way when the power goes.
+                // A power loss may leave the pass partly done.
                 self.clean_to = self.clean_to.max(dirt.offsets.end);
             }
             return;
@@ -215,7 +215,7 @@ impl Run {
         self.check(log);
     }
 
-    /// The log ends here now.
+    /// Truncates the model at `end`.
     fn forget(&mut self, end: i64) {
         self.entries.retain(|entry| entry.offset < end);
         self.markers.retain(|marker| marker.0 < end);
@@ -233,8 +233,8 @@ impl Run {
         let end = log.view().log_end();
         assert!(end >= acked && end >= self.clean_to);
         self.forget(end);
-        // Which markers were not replicated is forgotten. Were they cut, their coordinators would write the
-        // same again, and here nobody does.
+        // The log no longer knows which markers were unreplicated. If they were truncated, a coordinator would write
+        // them again, but this test has none.
         log.view().set_high_watermark(end);
         log
     }

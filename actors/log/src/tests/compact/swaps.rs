@@ -55,7 +55,7 @@ fn check(bed: &mut Bed, newest: &[(i64, Pair)], when: &str) {
     let names = bed.sim.as_ref().unwrap().read_dir(&bed.folder()).unwrap();
     let is_left = |name: &str| name.ends_with(".swap") || name.ends_with(".cleaned");
     assert!(!names.iter().any(|entry| is_left(&entry.name)), "{names:?}");
-    // And it goes on.
+    // The log is still usable.
     log.set_config(eager());
     let mut writer = log.take_lease(lease(9)).unwrap();
     let next = pairs(BatchBuilder::new().producer(5, 0, 120), &[(0, Some(7))]);
@@ -88,7 +88,7 @@ fn nor_does_a_power_cut_nor_one_during_the_start_behind_it() {
             bed.manager = None;
             bed.sim = Some(disk.clone());
             if seed % 2 == 0 {
-                // The start is cut short as well.
+                // Recovery is interrupted as well.
                 let starts: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
                 let (source, forks) = (disk.clone(), starts.clone());
                 disk.set_hook(Arc::new(move |op, path| {

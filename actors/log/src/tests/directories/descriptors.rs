@@ -1,4 +1,4 @@
-//! A process may have only so many files open.
+//! Behaviour at the process's limit on open files.
 
 use super::*;
 
@@ -12,7 +12,7 @@ impl Dirs {
     }
 }
 
-/// A manager that would like to keep more files open than the process may.
+/// A manager whose file cache exceeds the process's limit.
 fn greedy(dirs: &Dirs) -> LogManager {
     dirs.open_with(&["a"], 1, Some("c"), 10_000).unwrap()
 }

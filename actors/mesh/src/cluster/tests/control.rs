@@ -1,5 +1,4 @@
-//! What a test's process and the processes of its nodes say to each other: a length (4 bytes,
-//! big-endian) and MessagePack.
+//! The messages between a test and the processes of its nodes: a length (4 bytes, big-endian) and MessagePack.
 
 use std::io;
 use std::time::Duration;
@@ -44,7 +43,7 @@ pub(super) enum Order {
 /// From a node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Report {
-    /// The first: what it is and where it listens.
+    /// The first message: the node's incarnation and address.
     Runs(Incarnation, String),
     /// An order that changes something has been carried out.
     Done,
@@ -81,7 +80,7 @@ pub(super) fn event(event: Event, node: NodeId, life: Incarnation) -> LinkEvent 
     }
 }
 
-/// A `MeshError` on its way.
+/// The serialized form of a `MeshError`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Error {
     Unreachable(NodeId),

@@ -29,7 +29,7 @@ async fn ping(from: &Proxy, to: i32) -> Result<Bytes, MeshError> {
     from.call(to, "ping", Bytes::from_static(b"x"), LONG).await
 }
 
-/// The test itself as a node, up to the verdict.
+/// Runs the handshake with the test acting as a node.
 async fn shake(
     with: &Proxy,
     secret: &str,
@@ -52,7 +52,7 @@ async fn a_node_with_another_secret_is_refused() {
     let (_, answered) = shake(&one, "another-secret-of-16", &hello).await;
     let refused = answered.expect_err("the secret is wrong");
     assert!(matches!(refused, HandshakeError::RefusedByStranger(_)), "{refused:?}");
-    // Each has tried: the one that knows the secret was answered nothing it could believe.
+    // Both have dialled, and neither received a valid proof.
     assert_eq!(ping(&one, 2).await, Err(MeshError::Unreachable(2)));
     assert_eq!(ping(&two, 1).await, Err(MeshError::Unreachable(1)));
 }
@@ -169,7 +169,7 @@ async fn both_ends_of_a_link_find_out_that_the_other_has_died() {
         two.linked(1, 11).await;
         let (dying, observer) = if dies == 1 { (one, two) } else { (two, one) };
         assert_eq!(observer.node_id(), other);
-        // The probe of whoever was dialled: without it, it could not know.
+        // The node that was dialled must probe its peer's address before it can confirm the peer's exit.
         observer.probed(&dying).await;
         let mut events = observer.links();
         let life = dying.incarnation();

@@ -16,8 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::control::{Order, Payload, Report, receive, report, send};
 use crate::{Chunk, ClusterMesh, ClusterOptions, DataService, Mesh, ReplyLimits, Secret, handler};
 
-/// Set in a node's process: where the test listens, the node's id, its life, its address, its
-/// secret.
+/// The environment variable with the test's address and the node's id, incarnation, address and secret.
 pub(super) const VARIABLE: &str = "ODEON_MESH_TEST_NODE";
 /// The data service that every node offers, and calls with `call_data`.
 pub(super) const DATA: &str = "data";
