@@ -105,6 +105,7 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Resul
     let head = head::load_head(place, &mut names)?;
     let stored_epochs = load_epochs(place)?;
     let local_start = head.as_ref().map(|head| head.local_start);
+    // The records before the local start are in the remote store, even if the checkpoint is older than the head.
     let recovery_point = known.recovery_point.max(local_start).unwrap_or(0);
     let mut loaded = Loading {
         place,
@@ -133,6 +134,8 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Resul
     }
     loaded.report.lost_synced |= log_end < loaded.synced_end();
     let epochs = loaded.epochs(&stored_epochs, log_start..log_end)?;
+    // After a kill, the batches that were just read may be only in the page cache. They count as flushed only after a
+    // sync, and so does a truncation.
     let mut sync = !clean && (loaded.report.cut_bytes > 0 || log_end != recovery_point);
     let mut unsynced = Unsynced::default();
     if !clean {
@@ -144,6 +147,7 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Resul
     } else if sync {
         loaded.sync(recovery_point == 0)?;
     }
+    // Replay creates no files, so the log may use the journal only after its segments' names have been synced.
     unsynced.inherited_names = !clean;
     let remake_from = loaded.remake_txns_from;
     let has_producers = names.iter().any(|name| name.ends_with(SNAPSHOT))
@@ -323,6 +327,7 @@ fn open_segments(place: &Place, names: &BTreeSet<String>) -> Result<Vec<Arc<Segm
         } else if let Some(offset) = offset_of(&format!("{name}{SWAP}"), SWAP)
             && !names.contains(&file_name(offset, LOG))
         {
+            // An index without a segment, left by an interrupted creation or removal.
             remove_if_there(&place.disk, &place.folder.join(name))?;
         }
     }

@@ -120,6 +120,8 @@ pub(crate) fn sync_all(shared: &Shared, dir: &DirState, work: &Unsynced) -> Resu
 /// Syncs in the order that recovery relies on: data and indexes, then their directory entries. The epochs need no sync
 /// here: they are saved before the recovery point is, and recovery reads later ones from the batches.
 fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
+    // A journal commit took these segments off the unsynced list without syncing them. The recovery point is about to
+    // pass their records, and replay skips the entries below it.
     let mut journaled = shared.journaled_segments();
     journaled.retain(|one| !work.segments.iter().any(|other| Arc::ptr_eq(one, other)));
     for segment in journaled.iter().chain(&work.segments) {
@@ -132,6 +134,7 @@ fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
         };
         unless_removed(shared, segment, sync())?;
     }
+    // The active segment's indexes need no sync, because recovery rebuilds them after a crash.
     for segment in &work.sealed {
         let closed = segment.give_back().and_then(|()| segment.seal_indexes(true));
         unless_removed(shared, segment, closed)?;
@@ -210,6 +213,7 @@ impl LogWriter {
             // The log was truncated or moved meanwhile, so the job's target is stale.
             return Ok(view.durable_end());
         };
+        // A journal commit must not advance the recovery point, or replay would skip its entry.
         let reached = match medium {
             Medium::Segments => &view.recovery_point,
             Medium::Journal => &view.journaled,
@@ -222,6 +226,7 @@ impl LogWriter {
         view.flushed.fetch_max(done.target, Ordering::AcqRel);
         self.shared.assert_order(&core);
         if !work.sealed.is_empty() {
+            // This prompts a checkpoint, after which recovery need not scan the closed segments.
             self.shared.dir().sealed().notify();
         }
         Ok(view.durable_end())

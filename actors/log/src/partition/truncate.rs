@@ -32,6 +32,7 @@ impl LogWriter {
             self.log().reader().check_last_epoch(self.lease.leader_epoch)?;
             return Ok(self.shared.view.log_end());
         }
+        // Replay would otherwise restore the removed batches, or write them over their replacements.
         self.shared.judge(self.shared.leave_journal(&mut core))?;
         // Local retention may be advancing the local start.
         drop(lock(&self.shared.head.writing));
@@ -45,6 +46,7 @@ impl LogWriter {
             let result = self.start_anew(&mut core, start.max(0), None);
             return self.judge_cut(result);
         }
+        // The generation is odd in between, which makes concurrent reads retry. It must become even after an error too.
         self.shared.turn();
         let result = self.cut(&mut core, offset);
         self.shared.turn();
@@ -148,6 +150,7 @@ impl LogWriter {
         view.log_start.fetch_min(end, Ordering::AcqRel);
         view.durable_log_start.fetch_min(end, Ordering::AcqRel);
         view.tiered_end.fetch_min(end, Ordering::AcqRel);
+        // The log has left the journal, so none of its entries counts any more.
         view.journaled.store(0, Ordering::Release);
         view.log_end.store(end, Ordering::Release);
         view.flushed.fetch_min(end, Ordering::AcqRel);
@@ -283,6 +286,7 @@ impl LogWriter {
         let writing = lock(&shared.head.writing);
         let is_tiered =
             head.is_some() || shared.owner().is_some() || lock(&shared.head.owner).is_some();
+        // After a crash partway, the old recovery point would make the removed segments look like lost data.
         shared.dir().checkpoints.lower(&shared.partition, 0)?;
         shared.lower_anchors(0)?;
         let removed = shared.segments();
@@ -302,6 +306,7 @@ impl LogWriter {
             shared.save_epochs()?;
             shared.dir().with_reserve(|| shared.save_head(&writing, head))?;
         }
+        // The old files need no sync any more, but a new partition directory still does.
         core.unsynced = Unsynced { made: core.unsynced.made, ..Unsynced::default() };
         let segment = shared.dir().with_reserve(|| Segment::create(&shared.place(), offset))?;
         core.unsynced.add(&segment);

@@ -124,7 +124,8 @@ impl LogWriter {
         Ok(written)
     }
 
-    /// Takes the space for records. Internal topics may use more of the disk, and transaction markers all of it.
+    /// Takes the space for records. Internal topics may use more of the disk, and transaction markers all of it, so
+    /// that consumers can still commit and open transactions can end when a topic has filled it.
     fn take_room(&self, staged: &[StagedBatch]) -> Result<()> {
         let records = staged.iter().filter(|staged| !staged.batch.header().is_control());
         let bytes = records.map(|staged| staged.batch.size_bytes() as u64).sum();
@@ -167,6 +168,8 @@ impl LogWriter {
         }
         let bytes: u64 = group.iter().map(|staged| staged.batch.size_bytes() as u64).sum();
         let (file, dir) = (active.log.get()?, shared.dir());
+        // Deferring saves a write only if the journal makes the batch durable. After the disk ran full, the batch is
+        // written now, so that its producer gets the error.
         let defers = deferral == Deferral::Allowed
             && config.sync == SyncMode::Durable
             && dir.journal.is_in_use()
@@ -220,10 +223,13 @@ impl LogWriter {
         }
         let (place, offsets) = ((active.base_offset, start), shared.view.log_end()..end);
         shared.copy_for_journal(core, config, place, offsets, &slices);
+        // Readers do not take the writer's lock, so the log end is published last: the bytes, epochs and transactions
+        // below it must already be visible.
         active.set_size(position);
         shared.positions.put(generation, end, active.base_offset, position);
         shared.view.log_end.store(end, Ordering::Release);
         if config.sync == SyncMode::PageCache {
+            // This mode acknowledges unsynced data. The recovery point still waits for a sync.
             shared.view.flushed.store(end, Ordering::Release);
         }
         Ok(bytes)
@@ -244,6 +250,8 @@ impl LogWriter {
             old.log.flush()?;
             old.finish(false)?;
         }
+        // The snapshot comes first, so that its failure leaves no new segment file while appends continue in the old
+        // one.
         let save = |bytes| shared.place().save_snapshot(base_offset, bytes);
         let snapshot = snapshot.map(save).transpose()?;
         let (segment, claim) = Segment::create_in(&shared.place(), base_offset, "", spare)?;

@@ -128,6 +128,8 @@ impl Journal {
                 break;
             }
             let salt = active.header.salt;
+            // The complement marks the start of a commit. Only the last commit can be torn, so an invalid entry before
+            // such a mark is corruption.
             entry.encode_head(if count == 0 { !salt } else { salt }, &mut heads);
             // Also if the write fails, because some of it may reach the file.
             active.last_sequence = entry.sequence;

@@ -39,6 +39,8 @@ impl Journal {
             true => Default::default(),
             false => self.read_files(is_clean)?,
         };
+        // A log may be fenced while this journal still exists. That fence must cover every entry, and must not be lower
+        // than an earlier fence.
         let sequences = fences.iter().filter(|(key, _)| **key != secret_key());
         let mut last_sequence = sequences.map(|(_, fence)| *fence).max().unwrap_or(0);
         let mut by_partition: BTreeMap<_, Vec<Entry>> = BTreeMap::new();

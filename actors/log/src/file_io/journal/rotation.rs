@@ -100,6 +100,7 @@ impl Journal {
             }
             files.active = files.free.pop().map(|slot| ActiveFile {
                 header: Header {
+                    // The file is overwritten in place. A new salt invalidates the entries of its earlier uses.
                     salt: files.secret.wrapping_add(sequence as u32),
                     first_sequence: sequence,
                     synced_len: Some(slot.len as u32),
@@ -181,6 +182,7 @@ impl Journal {
             _ => files.limit_bytes,
         };
         let (steps, done) = (oldest.log_count + 1, oldest.log_count - oldest.logs.len());
+        // Finishing early leaves a margin for bursts. With both files closed, every log would need its own fsync.
         let due = (3 * used_bytes * steps as u64 / files.limit_bytes.max(1)) as usize;
         due.saturating_sub(done).max(steps.div_ceil(RETIREMENT_ROUNDS))
     }
@@ -198,6 +200,8 @@ impl Journal {
         let Some((file, name)) = lock(&self.files).closed.front().map(file_of) else {
             return Ok(());
         };
+        // The erasure must be durable before the queue forgets these entries. A truncation writes no fence for
+        // forgotten entries, so replaying them would restore removed records.
         let erased = file.write_all_at(&[IoSlice::new(&[0; HEADER_BYTES])], 0);
         erased.at("writing", &self.dir.join(name))?;
         self.check_synced(dir, name, file.sync_data())?;

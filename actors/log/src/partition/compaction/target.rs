@@ -155,8 +155,11 @@ impl Target {
         {
             return Ok(None);
         }
+        // Journal entries name positions in the old files, so replay would corrupt the new one.
         log.shared.leave_journal(&mut core)?;
         let Copies { mut provenance, hold, .. } = log.shared.copies();
+        // Saved before the swap. A crash in between may rebuild a copy needlessly, but no copy can miss a removed
+        // tombstone unnoticed.
         if cleaning.filter.removed_to > 0 {
             provenance.removed_to = provenance.removed_to.max(cleaning.filter.removed_to);
             provenance.removal_id = cleaning.rng.next_u64() as i64;
@@ -164,6 +167,7 @@ impl Target {
         }
         let delay_ms = log.config().file_delete_delay_ms.max(0).unsigned_abs();
         let due = clock.monotonic() + Duration::from_millis(delay_ms);
+        // Set first, so that `Drop` keeps the output after a failure: its sources may already be gone.
         self.is_in_place = true;
         if let Err(error) = self.replace(&log.shared, &mut core, provenance, due) {
             // Which segments exist is unknown until the next recovery.
@@ -204,11 +208,13 @@ impl Target {
         let place = shared.place();
         let folder = place.folder.path();
         let sync = || place.disk.sync_dir(&folder).at("syncing", &folder);
+        // The commit point: once this rename is durable, recovery completes the swap.
         self.segment.rename(SWAP)?;
         sync()?;
         let olds: Vec<_> = self.sources.iter().map(|s| s.segment.clone()).collect();
         olds.iter().try_for_each(|old| old.mark_deleted())?;
         sync()?;
+        // Only the `.swap` name makes recovery remove the sources, so it stays until their removal is durable.
         self.segment.rename("")?;
         let is_old = |s: &Arc<Segment>| olds.iter().any(|old| Arc::ptr_eq(old, s));
         let mut copies = lock(&shared.copies);

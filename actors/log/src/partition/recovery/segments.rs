@@ -178,11 +178,14 @@ impl Loading<'_> {
         if self.gaps.allow(end, next) && (end == next || found.tail == Tail::None) {
             self.cut_tail(segment, found)?;
         } else if end < next && may_have_gap && found.tail == Tail::None {
+            // Kafka's compaction leaves gaps, and there is no summary yet that would show this one to be new.
             self.gaps.push(end..next);
         } else if end < next && (end < self.synced_end() || found.tail == Tail::Corrupt) {
             segment.set_damaged(true);
             self.note_damage(end);
         } else {
+            // A power loss can keep a later segment and lose the unsynced end of this one, and a failed roll can leave
+            // an empty segment. The log ends here in both cases.
             return Ok(false);
         }
         Ok(true)
