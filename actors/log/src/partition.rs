@@ -4,7 +4,6 @@ mod accept_loss;
 pub(crate) mod anchors;
 pub(crate) mod compaction;
 pub(crate) mod copies;
-mod deferring;
 pub(crate) mod journaling;
 pub(crate) mod last_stable_offset;
 pub(crate) mod log;

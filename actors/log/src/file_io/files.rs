@@ -17,9 +17,9 @@ use odeon_kernel::locks::{lock, read, write};
 use crate::error::{At, Result};
 use crate::file_io::tail::{MAX_TAILS, Tail, TailedFile, Tails};
 
-mod sparing;
+mod descriptor_retry;
 
-pub(crate) use sparing::SparingDisk;
+pub(crate) use descriptor_retry::SparingDisk;
 
 /// A directory whose path may change while its files are open.
 #[derive(Debug)]

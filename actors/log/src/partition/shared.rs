@@ -21,7 +21,6 @@ use crate::format::producer_state::{ProducerEntry, ProducerStates};
 use crate::format::txn_index::TxnStep;
 use crate::lease::Lease;
 use crate::partition::copies::Copies;
-use crate::partition::deferring::AppendRate;
 use crate::partition::journaling::AppendCopy;
 use crate::partition::log::LogView;
 use crate::partition::losses::Losses;
@@ -31,6 +30,7 @@ use crate::partition::recent_producers::RecentProducers;
 use crate::partition::retention::Deletion;
 use crate::partition::segment::{Place, Segment};
 use crate::partition::tiering::HeadFile;
+use crate::partition::write::AppendRate;
 
 /// A staged batch, with the producer state to restore if it is dropped.
 #[derive(Debug)]

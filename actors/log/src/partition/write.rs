@@ -2,12 +2,14 @@
 
 use std::io::IoSlice;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use odeon_kernel::locks::read;
 use odeon_model::Offset;
 
 use crate::config::{LogConfig, SyncMode};
 use crate::error::{At, Result};
+use crate::file_io::tail::TAIL_BYTES;
 use crate::format::producer_snapshot;
 use crate::partition::log::Log;
 use crate::partition::preallocation::Spare;
@@ -303,5 +305,31 @@ impl LogWriter {
         self.open_segment(core, end, Some(&snapshot), None)?;
         self.shared.project(core);
         Ok(true)
+    }
+}
+
+// Decides which appends stay in their segment's tail. Pure; times are monotonic.
+
+/// Copying a larger append would cost about as much as its write.
+const APPEND_BYTES_MAX: u64 = TAIL_BYTES as u64 / 4;
+/// Appends that are further apart would not share a write.
+const MAX_GAP: Duration = Duration::from_millis(250);
+/// A log is busy after this number of appends without such a gap.
+const BUSY_APPENDS: u32 = 16;
+
+/// A log's latest appends.
+#[derive(Debug, Default)]
+pub(crate) struct AppendRate {
+    last_at: Duration,
+    count: u32,
+}
+
+impl AppendRate {
+    /// Records an append, and returns whether deferring it is likely to save a write.
+    pub(crate) fn note(&mut self, size_bytes: u64, now: Duration) -> bool {
+        let continues = now <= self.last_at + MAX_GAP;
+        self.count = if continues { self.count.saturating_add(1) } else { 1 };
+        self.last_at = now;
+        self.count > BUSY_APPENDS && size_bytes <= APPEND_BYTES_MAX
     }
 }
