@@ -19,7 +19,7 @@ mod sync_batching;
 pub use memory::MemoryDisk;
 pub use real::{RealDisk, sync_durations};
 pub use reserve::{SpaceReserve, is_out_of_space};
-pub use sync_batching::GatheringDisk;
+pub use sync_batching::SyncBatchingDisk;
 
 /// A shared handle to a disk.
 pub type SharedDisk = Arc<dyn Disk>;
@@ -121,7 +121,7 @@ pub trait Disk: Send + Sync + Debug + 'static {
 
     /// The first half of [`Disk::write_atomic`]: writes and syncs `path.tmp`. Lets a caller batch many files' syncs.
     fn write_aside(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let temporary = aside(path);
+        let temporary = temporary_path(path);
         if self.exists(&temporary) {
             self.remove_file(&temporary)?;
         }
@@ -132,7 +132,7 @@ pub trait Disk: Send + Sync + Debug + 'static {
 
     /// The second half: renames `path.tmp`, which must be durable by now, to `path` and syncs the directory.
     fn put_in_place(&self, path: &Path) -> io::Result<()> {
-        self.rename(&aside(path), path)?;
+        self.rename(&temporary_path(path), path)?;
         match path.parent() {
             Some(parent) => self.sync_dir(parent),
             None => Ok(()),
@@ -140,7 +140,7 @@ pub trait Disk: Send + Sync + Debug + 'static {
     }
 }
 
-fn aside(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path) -> PathBuf {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
     temporary.into()

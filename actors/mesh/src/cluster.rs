@@ -221,7 +221,7 @@ impl ClusterMesh {
             let (read_bytes, written_bytes) = link.traffic();
             LinkStatus {
                 node: link.peer,
-                incarnation: link.life,
+                incarnation: link.incarnation,
                 seen: link.seen.load(Ordering::Relaxed),
                 read_bytes,
                 written_bytes,
@@ -320,10 +320,10 @@ impl Mesh for ClusterMesh {
 
     fn links(&self) -> LinkEvents {
         let (sender, receiver) = mpsc::unbounded_channel();
-        // Lock the listeners before the links, as `tell` does, so that no event is missed or duplicated.
+        // Lock the listeners before the links, as `publish` does, so that no event is missed or duplicated.
         let mut listeners = lock(&self.inner.listeners);
         for link in lock(&self.inner.links).values() {
-            let _ = sender.send(LinkEvent::Up(link.peer, link.life));
+            let _ = sender.send(LinkEvent::Up(link.peer, link.incarnation));
         }
         listeners.retain(|listener| !listener.is_closed());
         listeners.push(sender);
@@ -382,7 +382,7 @@ impl Inner {
     }
 
     /// Applies a link event to the table of links, logs it and sends it to the subscribers.
-    fn tell(&self, event: LinkEvent, link: Option<&Arc<Link>>) {
+    fn publish(&self, event: LinkEvent, link: Option<&Arc<Link>>) {
         let mut listeners = lock(&self.listeners);
         match (event, link) {
             (LinkEvent::Up(node, _), Some(link)) => {

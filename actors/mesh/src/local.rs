@@ -91,7 +91,7 @@ struct State {
     nodes: HashMap<NodeId, Arc<Node>>,
     links: HashMap<(NodeId, NodeId, Path), Arc<Link>>,
     last_incarnation: Incarnation,
-    sights: Sights,
+    observations: Observations,
 }
 
 /// One incarnation of a node.
@@ -175,7 +175,7 @@ impl LocalNetwork {
         if let Some(earlier) = earlier {
             earlier.end();
         }
-        self.inner.look_around();
+        self.inner.publish_changes();
         LocalMesh::new(Arc::clone(&self.inner), node)
     }
 
@@ -191,7 +191,7 @@ impl LocalNetwork {
     pub fn set_fault(&self, from: NodeId, to: NodeId, fault: LinkFault) {
         self.inner.link(from, to, Path::Control).set_fault(fault);
         self.set_data_fault(from, to, fault);
-        self.inner.look_around();
+        self.inner.publish_changes();
     }
 
     /// Sets the faults of only the data connections in the direction `from` → `to`. This causes no link event.
@@ -237,7 +237,7 @@ impl LocalNetwork {
             *locks::lock(&link.fault) = LinkFault::default();
             *locks::lock(&link.bandwidth) = None;
         }
-        self.inner.look_around();
+        self.inner.publish_changes();
     }
 
     /// The ids of the running nodes, sorted.
@@ -309,7 +309,7 @@ impl Inner {
         }
         drop(state);
         node.end();
-        self.look_around();
+        self.publish_changes();
     }
 }
 
@@ -360,19 +360,19 @@ impl Link {
 // The link events of a local network. It reports immediately what a real network discovers by redialling.
 
 /// For each observer and peer: the peer's last known incarnation, and whether the link to it was up.
-type Sights = BTreeMap<(NodeId, NodeId), (Incarnation, bool)>;
+type Observations = BTreeMap<(NodeId, NodeId), (Incarnation, bool)>;
 
 impl Inner {
     /// Sends every node the link events for the changes that it can observe.
-    fn look_around(&self) {
+    fn publish_changes(&self) {
         let mut state = self.lock();
         let mut ids: Vec<NodeId> = state.nodes.keys().copied().collect();
-        ids.extend(state.sights.keys().map(|(_, peer)| *peer));
+        ids.extend(state.observations.keys().map(|(_, peer)| *peer));
         ids.sort_unstable();
         ids.dedup();
         for &observer in &ids {
             for &peer in ids.iter().filter(|peer| **peer != observer) {
-                look(&mut state, observer, peer);
+                observe(&mut state, observer, peer);
             }
         }
     }
@@ -381,7 +381,7 @@ impl Inner {
     fn listen(&self, node: &Node) -> LinkEvents {
         let (sender, receiver) = mpsc::unbounded_channel();
         let state = self.lock();
-        let own = state.sights.range((node.id, NodeId::MIN)..=(node.id, NodeId::MAX));
+        let own = state.observations.range((node.id, NodeId::MIN)..=(node.id, NodeId::MAX));
         for ((_, peer), (incarnation, _)) in own.filter(|(_, (_, up))| *up) {
             let _ = sender.send(LinkEvent::Up(*peer, *incarnation));
         }
@@ -392,38 +392,38 @@ impl Inner {
     }
 }
 
-fn look(state: &mut State, observer: NodeId, peer: NodeId) {
+fn observe(state: &mut State, observer: NodeId, peer: NodeId) {
     let Some(node) = state.nodes.get(&observer).cloned() else {
-        state.sights.remove(&(observer, peer));
+        state.observations.remove(&(observer, peer));
         return;
     };
-    let seen = state.sights.get(&(observer, peer)).copied();
+    let seen = state.observations.get(&(observer, peer)).copied();
     match worst_cut(state, observer, peer) {
         Some(Cut::Silent) => return,
         Some(Cut::Known) => {
-            if let Some((life, true)) = seen {
-                state.sights.insert((observer, peer), (life, false));
-                node.tell(LinkEvent::Down(peer, life));
+            if let Some((incarnation, true)) = seen {
+                state.observations.insert((observer, peer), (incarnation, false));
+                node.publish(LinkEvent::Down(peer, incarnation));
             }
             return;
         }
         None => {}
     }
-    let lives = state.nodes.get(&peer).map(|peer| peer.incarnation);
-    if let Some((life, up)) = seen
-        && lives != Some(life)
+    let current = state.nodes.get(&peer).map(|peer| peer.incarnation);
+    if let Some((incarnation, up)) = seen
+        && current != Some(incarnation)
     {
-        state.sights.remove(&(observer, peer));
+        state.observations.remove(&(observer, peer));
         if up {
-            node.tell(LinkEvent::Down(peer, life));
+            node.publish(LinkEvent::Down(peer, incarnation));
         }
-        node.tell(LinkEvent::Dead(peer, life));
+        node.publish(LinkEvent::Dead(peer, incarnation));
     }
-    if let Some(life) = lives
-        && seen != Some((life, true))
+    if let Some(incarnation) = current
+        && seen != Some((incarnation, true))
     {
-        state.sights.insert((observer, peer), (life, true));
-        node.tell(LinkEvent::Up(peer, life));
+        state.observations.insert((observer, peer), (incarnation, true));
+        node.publish(LinkEvent::Up(peer, incarnation));
     }
 }
 
@@ -440,7 +440,7 @@ fn worst_cut(state: &State, a: NodeId, b: NodeId) -> Option<Cut> {
 }
 
 impl Node {
-    fn tell(&self, event: LinkEvent) {
+    fn publish(&self, event: LinkEvent) {
         let mut listeners = locks::lock(&self.listeners);
         listeners.retain(|listener| listener.send(event).is_ok());
     }

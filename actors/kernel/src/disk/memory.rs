@@ -19,13 +19,13 @@ mod content;
 #[cfg(test)]
 mod tests;
 
-use content::{Content, Room};
+use content::{Capacity, Content};
 
 /// A file system in this process's memory. Clones share the same files.
 #[derive(Clone)]
 pub struct MemoryDisk {
     clock: SharedClock,
-    room: Arc<Room>,
+    room: Arc<Capacity>,
     names: Arc<Mutex<Names>>,
 }
 
@@ -51,7 +51,7 @@ impl MemoryDisk {
     /// An empty disk that stores at most `capacity_bytes`. Further writes fail as on a full disk. `clock` provides
     /// modification times.
     pub fn new(clock: SharedClock, capacity_bytes: u64) -> Self {
-        Self { clock, room: Arc::new(Room::new(capacity_bytes)), names: Arc::default() }
+        Self { clock, room: Arc::new(Capacity::new(capacity_bytes)), names: Arc::default() }
     }
 
     fn names(&self) -> MutexGuard<'_, Names> {
@@ -82,7 +82,7 @@ impl Names {
         }
     }
 
-    fn create(&mut self, path: &Path, room: &Arc<Room>, now_ms: i64) -> io::Result<Arc<File>> {
+    fn create(&mut self, path: &Path, room: &Arc<Capacity>, now_ms: i64) -> io::Result<Arc<File>> {
         self.check_parent(path)?;
         let file = Arc::new(File {
             content: RwLock::new(Content::new(Arc::clone(room))),

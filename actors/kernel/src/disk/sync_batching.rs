@@ -1,11 +1,11 @@
 //! Batches fsyncs, so that a startup or shutdown that touches thousands of files does not wait for each one.
 //!
 //! ```text
-//! hold --> syncs are recorded and return immediately --> settle: sync each file, or the whole file system if many
+//! defer_syncs --> syncs are only recorded --> sync_deferred: sync each file, or the whole file system if many
 //! ```
 //!
-//! Deferred syncs are not durable until `settle` returns. Until then, the caller must neither acknowledge the data nor
-//! write a file that declares it durable.
+//! Deferred syncs are not durable until `sync_deferred` returns. Until then, the caller must neither acknowledge the
+//! data nor write a file that declares it durable.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -24,19 +24,19 @@ const MANY: usize = 64;
 
 /// A disk whose syncs can be deferred and then performed as a batch.
 #[derive(Debug, Clone)]
-pub struct GatheringDisk {
+pub struct SyncBatchingDisk {
     disk: SharedDisk,
-    held: Arc<Held>,
+    batch: Arc<Batch>,
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct Batch {
     on: AtomicBool,
-    owed: Mutex<Owed>,
+    pending: Mutex<PendingSyncs>,
 }
 
 #[derive(Debug, Default)]
-struct Owed {
+struct PendingSyncs {
     files: Vec<Arc<dyn DiskFile>>,
     dirs: Vec<PathBuf>,
     /// More than [`MANY`] syncs were deferred, so they are no longer recorded individually.
@@ -45,8 +45,8 @@ struct Owed {
     tree: bool,
 }
 
-impl Owed {
-    fn has_room(&mut self) -> bool {
+impl PendingSyncs {
+    fn tracks_each_sync(&mut self) -> bool {
         if self.tree && self.files.len() + self.dirs.len() >= MANY {
             self.many = true;
             self.files.clear();
@@ -56,54 +56,54 @@ impl Owed {
     }
 }
 
-impl Held {
+impl Batch {
     /// Defers a sync. Returns false if syncs are not being deferred, so that the caller must sync now.
-    fn note(&self, note: impl FnOnce(&mut Owed)) -> bool {
+    fn note(&self, note: impl FnOnce(&mut PendingSyncs)) -> bool {
         if !self.on.load(Ordering::Acquire) {
             return false;
         }
-        let mut owed = locks::lock(&self.owed);
-        if owed.has_room() {
-            note(&mut owed);
+        let mut pending = locks::lock(&self.pending);
+        if pending.tracks_each_sync() {
+            note(&mut pending);
         }
         true
     }
 }
 
-impl GatheringDisk {
+impl SyncBatchingDisk {
     /// Wraps `disk`. Syncs are not deferred at first.
     pub fn new(disk: SharedDisk) -> Self {
-        Self { disk, held: Arc::default() }
+        Self { disk, batch: Arc::default() }
     }
 
-    /// Defers syncs until [`GatheringDisk::settle`]. `tree` must cover everything that is synced in between, and must
+    /// Defers syncs until [`Self::sync_deferred`]. `tree` must cover everything that is synced in between, and must
     /// have been opened before that data was written. Without a `tree`, each deferred sync is performed individually.
-    pub fn hold(&self, tree: Option<&dyn DiskTree>) {
-        let mut owed = locks::lock(&self.held.owed);
-        *owed = Owed { tree: tree.is_some(), ..Owed::default() };
-        self.held.on.store(true, Ordering::Release);
+    pub fn defer_syncs(&self, tree: Option<&dyn DiskTree>) {
+        let mut pending = locks::lock(&self.batch.pending);
+        *pending = PendingSyncs { tree: tree.is_some(), ..PendingSyncs::default() };
+        self.batch.on.store(true, Ordering::Release);
     }
 
-    /// Performs the syncs that were deferred since [`GatheringDisk::hold`]. Blocks.
+    /// Performs the syncs that were deferred since [`SyncBatchingDisk::defer_syncs`]. Blocks.
     ///
     /// # Errors
     /// The disk's error. It does not identify the sync that failed.
-    pub fn settle(&self, tree: Option<&dyn DiskTree>) -> io::Result<()> {
-        self.held.on.store(false, Ordering::Release);
-        let owed = std::mem::take(&mut *locks::lock(&self.held.owed));
-        if let (true, Some(tree)) = (owed.many, tree) {
+    pub fn sync_deferred(&self, tree: Option<&dyn DiskTree>) -> io::Result<()> {
+        self.batch.on.store(false, Ordering::Release);
+        let pending = std::mem::take(&mut *locks::lock(&self.batch.pending));
+        if let (true, Some(tree)) = (pending.many, tree) {
             return tree.sync_all();
         }
-        owed.files.iter().try_for_each(|file| file.sync_data())?;
-        owed.dirs.iter().try_for_each(|dir| self.disk.sync_dir(dir))
+        pending.files.iter().try_for_each(|file| file.sync_data())?;
+        pending.dirs.iter().try_for_each(|dir| self.disk.sync_dir(dir))
     }
 }
 
-impl Disk for GatheringDisk {
+impl Disk for SyncBatchingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.disk.open(path, mode)?;
-        let held = self.held.clone();
-        Ok(Arc::new(GatheredFile { file, held }))
+        let batch = self.batch.clone();
+        Ok(Arc::new(SyncBatchingFile { file, batch }))
     }
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         self.disk.create_dir_all(path)
@@ -124,7 +124,7 @@ impl Disk for GatheringDisk {
         self.disk.sync_dir_now(path)
     }
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        if self.held.note(|owed| owed.dirs.push(path.to_owned())) {
+        if self.batch.note(|pending| pending.dirs.push(path.to_owned())) {
             return Ok(());
         }
         self.disk.sync_dir(path)
@@ -150,12 +150,12 @@ impl Disk for GatheringDisk {
 }
 
 #[derive(Debug)]
-struct GatheredFile {
+struct SyncBatchingFile {
     file: Arc<dyn DiskFile>,
-    held: Arc<Held>,
+    batch: Arc<Batch>,
 }
 
-impl DiskFile for GatheredFile {
+impl DiskFile for SyncBatchingFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buf, offset)
     }
@@ -172,7 +172,7 @@ impl DiskFile for GatheredFile {
         self.file.write_all_at(slices, offset)
     }
     fn sync_data(&self) -> io::Result<()> {
-        if self.held.note(|owed| owed.files.push(self.file.clone())) {
+        if self.batch.note(|pending| pending.files.push(self.file.clone())) {
             return Ok(());
         }
         self.file.sync_data()

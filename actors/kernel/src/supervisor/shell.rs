@@ -355,7 +355,7 @@ impl Shell {
             match effect {
                 Effect::Start(key) => self.begin_start(key),
                 Effect::Stop(key) => self.begin_stop(key),
-                Effect::Delay(key, token, delay) => self.begin_pause(key, token, delay.delay(1)),
+                Effect::Delay(key, token, delay) => self.begin_backoff(key, token, delay.delay(1)),
                 Effect::Forget(key) => self.forget(key),
                 Effect::Escalate(why) => {
                     count(&self.options.counters.escalations);
@@ -454,7 +454,7 @@ impl Shell {
         Some(job)
     }
 
-    fn begin_pause(&mut self, key: Key, token: u64, delay: Duration) {
+    fn begin_backoff(&mut self, key: Key, token: u64, delay: Duration) {
         let Some(entry) = self.entries.get_mut(&key) else {
             return;
         };

@@ -226,8 +226,8 @@ impl Machine {
         }
         match self.strategy {
             Strategy::OneForOne => self.launch(key),
-            Strategy::OneForAll if group => self.soil(0),
-            Strategy::RestForOne if group => self.soil(key),
+            Strategy::OneForAll if group => self.mark_dirty(0),
+            Strategy::RestForOne if group => self.mark_dirty(key),
             Strategy::OneForAll | Strategy::RestForOne => self.step(),
         }
     }
@@ -253,7 +253,7 @@ impl Machine {
         )));
     }
 
-    fn soil(&mut self, from: Key) {
+    fn mark_dirty(&mut self, from: Key) {
         self.dirty = Some(self.dirty.map_or(from, |dirty| dirty.min(from)));
         self.step();
     }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, RwLock};
 
 use odeon_kernel::clock::SharedClock;
-use odeon_kernel::disk::{GatheringDisk, SharedDisk, SpaceReserve};
+use odeon_kernel::disk::{SharedDisk, SpaceReserve, SyncBatchingDisk};
 use odeon_kernel::locks::{lock, read, write};
 use odeon_kernel::rng::Rng;
 use odeon_kernel::{Limit, Signal};
@@ -19,7 +19,7 @@ use odeon_model::{NodeId, TopicPartition, Uuid};
 use crate::config::LogConfig;
 use crate::error::{At, LogError, Result};
 use crate::file_io::dir::DirState;
-use crate::file_io::files::{FileCache, Folder, SparingDisk};
+use crate::file_io::files::{DescriptorRetryDisk, FileCache, Folder};
 use crate::file_io::topic_id::write_topic_id;
 use crate::format::checkpoint::{self, LOST_RECORDS, PARTITION_METADATA, topic_id_text};
 use crate::format::meta::MetaProperties;
@@ -93,7 +93,7 @@ fn named_cluster(disk: &SharedDisk, dirs: &[PathBuf]) -> Result<Option<String>> 
 pub struct LogManager {
     disk: SharedDisk,
     /// The same disk, for deferring syncs during start-up and shutdown.
-    gather: GatheringDisk,
+    sync_batch: SyncBatchingDisk,
     clock: SharedClock,
     rng: Arc<Rng>,
     cache: Arc<FileCache>,
@@ -140,8 +140,9 @@ impl LogManager {
         rng: Arc<Rng>,
     ) -> Result<Self> {
         let cache = FileCache::new(config.max_open_files);
-        let gather = GatheringDisk::new(Arc::new(SparingDisk::new(disk, cache.clone())));
-        let disk: SharedDisk = Arc::new(gather.clone());
+        let sync_batch =
+            SyncBatchingDisk::new(Arc::new(DescriptorRetryDisk::new(disk, cache.clone())));
+        let disk: SharedDisk = Arc::new(sync_batch.clone());
         let cluster_id = match &config.cluster_id {
             Some(cluster_id) => Some(cluster_id.clone()),
             None => named_cluster(&disk, &config.dirs)?,
@@ -189,7 +190,7 @@ impl LogManager {
             producer_limit: Limit::default(),
             recent_producers: Arc::default(),
             disk,
-            gather,
+            sync_batch,
             clock,
             rng,
         };
@@ -356,7 +357,7 @@ impl LogManager {
         };
         let path = dir.state.path().join(dir_name(partition));
         self.check_letter_case(dir, &path)?;
-        self.make_way(dir, partition)?;
+        self.forget_earlier_log(dir, partition)?;
         dir.state.checkpoints.lower(partition, 0)?;
         let mut recovered = self.make_folder(dir, &path, topic_id)?;
         recovered.losses.tail = dir.state.checkpoints.get(LOST_RECORDS, partition).into();
@@ -375,7 +376,7 @@ impl LogManager {
             let path = log.folder().join(PARTITION_METADATA);
             let text = topic_id_text(topic_id);
             let written = self.disk.write_atomic(&path, text.as_bytes());
-            log.shared.judge(written.at("writing", &path))?;
+            log.shared.check_io(written.at("writing", &path))?;
             *write(&log.shared.topic_id) = topic_id;
         } else if found != topic_id {
             let path = log.folder();
@@ -393,12 +394,13 @@ impl LogManager {
     }
 
     /// Forgets what the checkpoints and the journal know of an earlier log of that name.
-    fn make_way(&self, dir: &Dir, partition: &TopicPartition) -> Result<()> {
+    fn forget_earlier_log(&self, dir: &Dir, partition: &TopicPartition) -> Result<()> {
         let is_there = |known: &_| self.belongs_to(dir, known);
         let fenced = dir.state.journal.fence_with(partition, |known| !is_there(known));
-        let result = fenced.and_then(|()| dir.state.checkpoints.make_way(partition, is_there));
+        let result =
+            fenced.and_then(|()| dir.state.checkpoints.forget_earlier_log(partition, is_there));
         if let Err(error) = &result {
-            dir.state.judge(error);
+            dir.state.check_io(error);
         }
         result
     }
@@ -423,9 +425,9 @@ impl LogManager {
     fn make_folder(&self, dir: &Dir, path: &Path, topic_id: Uuid) -> Result<Recovered> {
         let held = match self.disk.read_dir(path) {
             Err(_) if !self.disk.exists(path) => Vec::new(),
-            held => held.at("listing", path).inspect_err(|error| dir.state.judge(error))?,
+            held => held.at("listing", path).inspect_err(|error| dir.state.check_io(error))?,
         };
-        if !held.iter().all(loading::is_of_a_beginning) {
+        if !held.iter().all(loading::is_initial_file) {
             let (path, detail) =
                 (path.to_owned(), "the directory of a new partition is not empty".to_owned());
             return Err(LogError::Corrupt { path, detail });
@@ -433,7 +435,7 @@ impl LogManager {
         let made = self.disk.create_dir_all(path).at("creating", path);
         let made = made.and_then(|()| write_topic_id(&self.disk, path, topic_id));
         if let Err(error) = &made {
-            dir.state.judge(error);
+            dir.state.check_io(error);
         }
         made.map(|_| Recovered { made: true, ..Recovered::default() })
     }
@@ -557,6 +559,6 @@ impl LogManager {
         dir.check()?;
         let path = dir.path().join(bookmark.file_name());
         let written = checkpoint::write_lines(&self.disk, &path, std::iter::once(line.to_owned()));
-        written.inspect_err(|error| dir.judge(error))
+        written.inspect_err(|error| dir.check_io(error))
     }
 }

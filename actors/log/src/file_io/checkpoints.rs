@@ -192,7 +192,7 @@ impl Checkpoints {
 
     /// If a file names `partition`, removes all its entries for which `is_there` is false. One write then suffices for
     /// all partitions of a topic.
-    pub(crate) fn make_way(
+    pub(crate) fn forget_earlier_log(
         &self,
         partition: &TopicPartition,
         is_there: impl Fn(&TopicPartition) -> bool,
@@ -214,6 +214,6 @@ impl Checkpoints {
     /// Removes a partition from all files.
     pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<()> {
         self.drop_noted_start(partition);
-        self.make_way(partition, |other| other != partition)
+        self.forget_earlier_log(partition, |other| other != partition)
     }
 }

@@ -13,15 +13,15 @@ use odeon_model::{TopicPartition, Uuid};
 
 use crate::error::{At, LogError, Result};
 use crate::file_io::checkpoints::Checkpoints;
-use crate::file_io::disk_headroom::{self, Room};
+use crate::file_io::disk_headroom::{self, Headroom};
 use crate::file_io::journal::Journal;
 use crate::file_io::stalls::Stalls;
 use crate::file_io::tail::{MAX_TAILS, Tails};
 
 /// The maximum number of concurrent syncs. More would only queue in the file system's journal.
-const SYNCS_AT_ONCE: usize = 4;
+const CONCURRENT_SYNCS: usize = 4;
 /// The maximum number of threads that a stalled disk can block in writes.
-const WRITES_AT_ONCE: u64 = 4;
+const CONCURRENT_WRITES: u64 = 4;
 
 /// A class of disk work with its own concurrency limit. No lane waits for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,9 +45,9 @@ pub struct DirState {
     id: Uuid,
     offline: AtomicBool,
     reason: Mutex<Option<String>>,
-    pub(crate) ahead: Ahead,
-    pub(crate) room: Room,
-    pub(crate) internal_room: Room,
+    pub(crate) ahead: PreallocationLimit,
+    pub(crate) headroom: Headroom,
+    pub(crate) internal_headroom: Headroom,
     pub(crate) reserve: Arc<SpaceReserve>,
     /// A write failed for lack of space since the free space was last refreshed.
     pub(crate) ran_out: AtomicBool,
@@ -83,17 +83,17 @@ impl DirState {
             id,
             offline,
             reason,
-            ahead: Ahead::default(),
-            room: Room::default(),
-            internal_room: Room::for_internal_topics(),
+            ahead: PreallocationLimit::default(),
+            headroom: Headroom::default(),
+            internal_headroom: Headroom::for_internal_topics(),
             reserve,
             ran_out: AtomicBool::new(false),
             disk,
             logs: AtomicIsize::new(0),
-            prompt: ByteBudget::new(SYNCS_AT_ONCE as u64),
+            prompt: ByteBudget::new(CONCURRENT_SYNCS as u64),
             behind: ByteBudget::new(1),
             upkeep: ByteBudget::new(1),
-            write: ByteBudget::new(WRITES_AT_ONCE),
+            write: ByteBudget::new(CONCURRENT_WRITES),
             log_start: ByteBudget::new(1),
             stalls: Stalls::default(),
             sealed: Signal::new(),
@@ -165,7 +165,7 @@ impl DirState {
             && let Err(error) =
                 self.tails.release(MAX_TAILS / 4).at("writing a segment in", &self.path)
         {
-            self.judge(&error);
+            self.check_io(&error);
         }
         !self.is_offline() && !self.tails.is_empty()
     }
@@ -245,7 +245,7 @@ impl DirState {
     }
 
     /// Takes the directory offline if `error` is a disk failure.
-    pub(crate) fn judge(&self, error: &LogError) {
+    pub(crate) fn check_io(&self, error: &LogError) {
         self.note_if_full(error);
         if matches!(error, LogError::Io { .. }) && error.takes_dir_offline() {
             self.fail(&error.to_string());
@@ -255,12 +255,12 @@ impl DirState {
 
 /// Limits the space that all logs of a directory preallocate.
 #[derive(Debug, Default)]
-pub(crate) struct Ahead {
+pub(crate) struct PreallocationLimit {
     reserved: AtomicU64,
     limit: AtomicU64,
 }
 
-impl Ahead {
+impl PreallocationLimit {
     /// Sets the limit to a twentieth of the free space. `space` has the free and total bytes.
     pub(crate) fn follow(&self, space: std::io::Result<(u64, u64)>) {
         let bytes = space.map_or(0, |(free, _)| free / 20);
@@ -272,7 +272,7 @@ impl Ahead {
         let limit = self.limit.load(Ordering::Relaxed);
         let taken = self.count(bytes);
         if taken > limit {
-            self.give_back(bytes);
+            self.release(bytes);
         }
         taken <= limit
     }
@@ -282,7 +282,7 @@ impl Ahead {
         self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
 
-    pub(crate) fn give_back(&self, bytes: u64) {
+    pub(crate) fn release(&self, bytes: u64) {
         self.reserved.fetch_sub(bytes, Ordering::Relaxed);
     }
 }

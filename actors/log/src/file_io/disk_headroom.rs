@@ -14,12 +14,12 @@ const KNOWN_BYTES: u64 = 16 << 20;
 
 /// The bytes that records may use before the free space is queried again.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct Headroom {
     known_bytes: AtomicU64,
     is_internal: bool,
 }
 
-impl Room {
+impl Headroom {
     /// Returns the limit for committed offsets and transaction state.
     pub(crate) fn for_internal_topics() -> Self {
         Self { is_internal: true, ..Self::default() }
@@ -57,7 +57,7 @@ impl Room {
 /// `space` has the free and total bytes.
 ///
 /// # Errors
-/// As [`Room::take`].
+/// As [`Headroom::take`].
 pub(crate) fn borrow(bytes: u64, space: io::Result<(u64, u64)>) -> io::Result<()> {
     let Ok((free, total)) = space else {
         return Ok(());
@@ -90,36 +90,36 @@ mod tests {
 
     #[test]
     fn records_leave_room_on_a_disk_that_others_fill_too() {
-        let room = Room::default();
+        let headroom = Headroom::default();
         let mut free = 200 * MB;
         let mut taken = 0;
-        while room.take(MB, || Ok((free, 100_000 * MB))).is_ok() {
+        while headroom.take(MB, || Ok((free, 100_000 * MB))).is_ok() {
             taken += MB;
             free -= MB;
         }
         assert_eq!((taken, free), (136 * MB, 64 * MB));
-        assert!(room.take(1, || Ok((free, 100_000 * MB))).is_err());
-        assert!(room.take(MB, || Ok((free + MB, 100_000 * MB))).is_ok());
+        assert!(headroom.take(1, || Ok((free, 100_000 * MB))).is_err());
+        assert!(headroom.take(MB, || Ok((free + MB, 100_000 * MB))).is_ok());
     }
 
     #[test]
     fn a_small_disk_keeps_a_small_part() {
-        let room = Room::default();
-        assert!(room.take(96, || Ok((100, 100))).is_err());
-        assert!(room.take(95, || Ok((100, 100))).is_ok());
+        let headroom = Headroom::default();
+        assert!(headroom.take(96, || Ok((100, 100))).is_err());
+        assert!(headroom.take(95, || Ok((100, 100))).is_ok());
         assert!(borrow(99, Ok((100, 100))).is_ok() && borrow(100, Ok((100, 100))).is_err());
     }
 
     #[test]
     fn the_disk_is_seldom_asked() {
-        let room = Room::default();
+        let headroom = Headroom::default();
         let mut asked = 0;
         for _ in 0..64 {
             let space = || {
                 asked += 1;
                 Ok((u64::MAX, u64::MAX))
             };
-            room.take(MB, space).unwrap();
+            headroom.take(MB, space).unwrap();
         }
         assert_eq!(asked, 4);
     }

@@ -19,7 +19,7 @@ use crate::file_io::tail::{MAX_TAILS, Tail, TailedFile, Tails};
 
 mod descriptor_retry;
 
-pub(crate) use descriptor_retry::SparingDisk;
+pub(crate) use descriptor_retry::DescriptorRetryDisk;
 
 /// A directory whose path may change while its files are open.
 #[derive(Debug)]

@@ -34,7 +34,7 @@ impl LogWriter {
     pub fn accept_loss(&mut self) -> Result<()> {
         if let Some(damage) = self.shared.damage() {
             let mut core = self.core()?;
-            self.shared.judge(self.remove_damage(&mut core, damage))?;
+            self.shared.check_io(self.remove_damage(&mut core, damage))?;
         }
         let Some(lost_end) = self.shared.lost_end() else {
             return Ok(());
@@ -85,9 +85,9 @@ impl LogWriter {
             let copied =
                 self.copy_intact(old, &new, end).and_then(|lost| shared.record_losses(&lost));
             copied.or_else(|error| new.remove().and(Err(error)))?;
-            shared.turn();
+            shared.bump_generation();
             let replaced = self.replace(old, new, at);
-            shared.turn();
+            shared.bump_generation();
             replaced.inspect_err(|error| {
                 shared.dir().fail(&format!("cannot replace a damaged segment: {error}"))
             })?;
@@ -95,9 +95,9 @@ impl LogWriter {
         // The sync in flight and the unsynced work stay, because acknowledgements may be waiting for them.
         core.reserve.release_active();
         self.sync_now(core.all_unsynced())?;
-        shared.turn();
+        shared.bump_generation();
         let rebuilt = self.rebuild_state(core, first_changed);
-        shared.turn();
+        shared.bump_generation();
         let lost_to = self.log().lost_ranges().last().map(|range| range.end);
         if let Some(first_offset) =
             core.producers.open_offsets().min().filter(|first| Some(*first) < lost_to)

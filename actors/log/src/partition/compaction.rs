@@ -40,7 +40,7 @@ mod plan;
 mod target;
 mod txns;
 
-use filter::{Fate, Filter};
+use filter::{Filter, Outcome};
 use keys::Keys;
 use plan::Closed;
 pub use plan::Dirt;
@@ -145,7 +145,7 @@ impl Log {
         let limit = config.compaction_limit(self.partition().partition);
         let mut ends = std::iter::once(first_dirty).chain(closed.iter().map(|one| one.end));
         let bound = bound.min(ends.find(|end| *end >= limit).unwrap_or(bound));
-        Ok(plan::judge(&closed, first_dirty, bound, now_ms, &config))
+        Ok(plan::cleanable(&closed, first_dirty, bound, now_ms, &config))
     }
 }
 
@@ -229,21 +229,21 @@ impl Cleaning {
     /// # Errors
     /// `Corrupt`; `Io`, which takes the directory offline unless it is full. Either ends the pass.
     pub fn step(&mut self) -> Result<CleaningStep> {
-        let is_steady = self.is_steady();
-        let done = match (is_steady, self.is_learning) {
+        let is_unchanged = self.is_unchanged();
+        let done = match (is_unchanged, self.is_learning) {
             (false, _) => return Ok(CleaningStep::Overtaken),
             (true, true) => self.learn(),
             (true, false) => self.rewrite(),
         };
         match done {
             // The read failed because its segment was removed.
-            Err(_) if !self.is_steady() => Ok(CleaningStep::Overtaken),
-            done => self.log.shared.judge(done),
+            Err(_) if !self.is_unchanged() => Ok(CleaningStep::Overtaken),
+            done => self.log.shared.check_io(done),
         }
     }
 
     /// Whether the log is open and still has the segments that the pass reads.
-    fn is_steady(&self) -> bool {
+    fn is_unchanged(&self) -> bool {
         let shared = &self.log.shared;
         let listed = shared.segments();
         let is_there = |source: &Source| listed.iter().any(|s| Arc::ptr_eq(s, &source.segment));
@@ -262,23 +262,23 @@ impl Cleaning {
             self.position = found.map_or(source.size, |(position, _)| position);
             self.enter(&source, self.first_dirty)?;
         }
-        let mut went = 0;
+        let mut io_bytes = 0;
         for (header, batch) in self.read(&source)? {
             let learnt = self.filter.learn(&header, &batch, self.first_dirty);
             if !learnt.map_err(|error| self.corrupt(&source, &header, &error))? {
-                return self.end_learning(went);
+                return self.end_learning(io_bytes);
             }
             self.position += batch.len() as u64;
-            went += batch.len();
+            io_bytes += batch.len();
         }
         if self.position >= source.size {
             self.filter.known_to = source.end;
             (self.at, self.position) = (self.at + 1, 0);
         }
-        Ok(CleaningStep::Went(went))
+        Ok(CleaningStep::Went(io_bytes))
     }
 
-    fn end_learning(&mut self, went: usize) -> Result<CleaningStep> {
+    fn end_learning(&mut self, io_bytes: usize) -> Result<CleaningStep> {
         self.is_learning = false;
         (self.at, self.position) = (0, 0);
         self.filter.txns = Transactions::default();
@@ -287,7 +287,7 @@ impl Cleaning {
         self.done.offsets = self.first_dirty..known_to;
         self.done.bytes_before = self.sources.iter().map(|source| source.size).sum();
         self.forget_snapshots()?;
-        Ok(CleaningStep::Went(went))
+        Ok(CleaningStep::Went(io_bytes))
     }
 
     /// Removes the producer snapshots within the compacted part. A transaction that is open in one of them would stay
@@ -319,30 +319,31 @@ impl Cleaning {
             self.before = self.filter.txns.clone();
             self.enter(&source, 0)?;
         }
-        let mut went = 0;
+        let mut io_bytes = 0;
         for (header, batch) in self.read(&source)? {
-            let judged = self.filter.judge(&header, &batch);
-            let (fate, aborted) = judged.map_err(|error| self.corrupt(&source, &header, &error))?;
-            went += batch.len();
+            let classified = self.filter.classify(&header, &batch);
+            let (outcome, aborted) =
+                classified.map_err(|error| self.corrupt(&source, &header, &error))?;
+            io_bytes += batch.len();
             self.position += batch.len() as u64;
             if let Some(target) = &mut self.target {
-                target.take(&header, batch, fate, aborted)?;
+                target.take(&header, batch, outcome, aborted)?;
                 continue;
             }
             // A rewrite would only recreate the empty last batch that an earlier pass left.
             let is_mark = header.record_count == 0 && self.position == source.size;
-            if fate != Fate::Stays && !(fate == Fate::Goes && is_mark) {
+            if outcome != Outcome::Keep && !(outcome == Outcome::Remove && is_mark) {
                 self.write_from(&source)?;
-                return Ok(CleaningStep::Went(went));
+                return Ok(CleaningStep::Went(io_bytes));
             }
         }
         if let Some(target) = &mut self.target {
-            went += target.write()?;
+            io_bytes += target.write()?;
         }
         if self.position >= source.size && !self.leave(source)? {
             return Ok(CleaningStep::Overtaken);
         }
-        Ok(CleaningStep::Went(went))
+        Ok(CleaningStep::Went(io_bytes))
     }
 
     /// Reads a source again from its start, and writes the batches that are kept.
@@ -375,7 +376,7 @@ impl Cleaning {
                 {
                     self.target = Some(target);
                 } else {
-                    let Some((generation, size)) = target.take_place(self)? else {
+                    let Some((generation, size)) = target.swap_in(self)? else {
                         return Ok(false);
                     };
                     self.generation = generation;
@@ -402,20 +403,20 @@ impl Cleaning {
     fn finish(&mut self) -> Result<CleaningStep> {
         self.save_hold()?;
         let (dir, known_to) = (self.log.directory(), self.done.offsets.end);
-        let mut is_steady = false;
+        let mut is_unchanged = false;
         dir.checkpoints.update(CLEANED_TO, |table| {
             let mut table = table.clone();
             // Truncating or closing a log sets these flags before it changes the checkpoint, so records that are
             // appended afterwards never count as compacted.
             let shared = &self.log.shared;
-            is_steady = !shared.closed.load(Ordering::Acquire)
+            is_unchanged = !shared.closed.load(Ordering::Acquire)
                 && shared.generation.load(Ordering::Acquire) == self.generation;
-            if is_steady {
+            if is_unchanged {
                 table.insert(self.log.partition().clone(), known_to);
             }
             table
         })?;
-        Ok(match is_steady {
+        Ok(match is_unchanged {
             true => CleaningStep::Done(std::mem::take(&mut self.done)),
             false => CleaningStep::Overtaken,
         })
@@ -518,7 +519,7 @@ impl Log {
         let _core = lock(&self.shared.core);
         self.shared.check_usable()?;
         let provenance = self.shared.copies().provenance;
-        self.shared.judge(self.shared.save_provenance(provenance, Hold::default()))
+        self.shared.check_io(self.shared.save_provenance(provenance, Hold::default()))
     }
 }
 
@@ -528,7 +529,7 @@ impl Cleaning {
     fn save_hold(&self) -> Result<()> {
         let shared = &self.log.shared;
         let _core = lock(&shared.core);
-        if !self.is_steady() {
+        if !self.is_unchanged() {
             return Ok(());
         }
         let since_ms = self.clock.now_ms();

@@ -160,7 +160,7 @@ impl LogWriter {
             return Ok(false);
         };
         if next != self.shared.copies().provenance {
-            self.shared.judge(self.shared.save_provenance(next, Hold::default()))?;
+            self.shared.check_io(self.shared.save_provenance(next, Hold::default()))?;
         }
         Ok(true)
     }

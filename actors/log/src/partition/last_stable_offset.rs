@@ -96,7 +96,7 @@ impl Unstable {
     }
 
     /// Treats all offsets as unstable until the next reset.
-    pub(crate) fn doubt(&self) {
+    pub(crate) fn invalidate(&self) {
         self.first.store(0, Ordering::Release);
     }
 }

@@ -266,7 +266,7 @@ impl Log {
         self.shared.unstage(&mut core);
         let closed = self.close_files(&mut core);
         self.shared.closed.store(true, Ordering::Release);
-        self.shared.judge(closed)
+        self.shared.check_io(closed)
     }
 
     /// Writes the producer snapshot and the ends of the indexes, so that the next start need not scan the log.

@@ -136,7 +136,7 @@ impl Log {
     pub(super) fn change_losses(&self, change: impl FnOnce(&Shared) -> Result<()>) -> Result<()> {
         let _core = lock(&self.shared.core);
         self.shared.check_usable()?;
-        self.shared.judge(change(&self.shared))
+        self.shared.check_io(change(&self.shared))
     }
 
     /// Describes the log's files for the next start, if it has segments. A value that cannot be determined now makes

@@ -31,7 +31,7 @@ const BUSY_BYTES: u64 = 4 << 20;
 const RESUMED_FROM_BYTES: u64 = 1 << 20;
 
 /// The minimum interval between samples. A shorter one gives no reliable rate.
-const LOOK_SPAN: Duration = Duration::from_secs(5);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Blocks that the log would not fill in this time are released.
 const FILLED_WITHIN: Duration = Duration::from_secs(3600);
 
@@ -39,7 +39,7 @@ const FILLED_WITHIN: Duration = Duration::from_secs(3600);
 #[derive(Debug, Default)]
 pub(crate) struct Growth {
     /// The monotonic time of the last sample. `since_bytes` were appended after it.
-    looked_at: Option<Duration>,
+    sampled_at: Option<Duration>,
     since_bytes: u64,
     /// The rate between the last two samples.
     bytes_per_s: Option<u64>,
@@ -50,12 +50,12 @@ impl Growth {
         self.since_bytes += bytes;
     }
 
-    pub(crate) fn look(&mut self, now: Duration) {
-        let span = self.looked_at.map(|then| now.saturating_sub(then));
-        if span.is_none_or(|span| span >= LOOK_SPAN) {
+    pub(crate) fn sample(&mut self, now: Duration) {
+        let span = self.sampled_at.map(|then| now.saturating_sub(then));
+        if span.is_none_or(|span| span >= SAMPLE_INTERVAL) {
             let bytes = std::mem::take(&mut self.since_bytes);
             self.bytes_per_s = span.map(|span| bytes.div_ceil(span.as_secs()));
-            self.looked_at = Some(now);
+            self.sampled_at = Some(now);
         }
     }
 
@@ -86,7 +86,7 @@ impl Claim {
 
     fn shrink_to(&mut self, size_bytes: u64) {
         let less = self.size_bytes.saturating_sub(size_bytes);
-        self.dir.ahead.give_back(less);
+        self.dir.ahead.release(less);
         self.size_bytes -= less;
     }
 }
@@ -149,7 +149,7 @@ impl Reserve {
 
     /// Whether the log grows too slowly to need its blocks. A small reservation is released only when the log is idle,
     /// because the next write would make it again.
-    pub(crate) fn is_in_vain(&self, growth: &Growth) -> bool {
+    pub(crate) fn is_excessive(&self, growth: &Growth) -> bool {
         match self.spare.is_some() || self.active_bytes() > AHEAD_BYTES {
             true => growth.is_too_slow_for(self.size_bytes()),
             false => self.active_bytes() > 0 && growth.is_idle(),
@@ -277,6 +277,6 @@ impl LogWriter {
             active.time_index.flush()?;
             active.txn_index.flush()
         });
-        self.shared.judge(trimmed)
+        self.shared.check_io(trimmed)
     }
 }

@@ -82,7 +82,7 @@ impl LogReader {
         upper_bound: Offset,
         min_one_batch: bool,
     ) -> Result<LogRead> {
-        let wanted = Wanted { offset, max_bytes, upper: upper_bound, min_one_batch };
+        let wanted = ReadRequest { offset, max_bytes, upper: upper_bound, min_one_batch };
         self.read_from(wanted, Source::Disk).map(Option::unwrap_or_default)
     }
 
@@ -98,7 +98,7 @@ impl LogReader {
         upper_bound: Offset,
         min_one_batch: bool,
     ) -> Result<Option<LogRead>> {
-        let wanted = Wanted { offset, max_bytes, upper: upper_bound, min_one_batch };
+        let wanted = ReadRequest { offset, max_bytes, upper: upper_bound, min_one_batch };
         self.read_from(wanted, Source::Memory)
     }
 
@@ -122,10 +122,10 @@ impl LogReader {
         blocking.run(cold).await
     }
 
-    pub(super) fn read_from(&self, wanted: Wanted, from: Source) -> Result<Option<LogRead>> {
+    pub(super) fn read_from(&self, wanted: ReadRequest, from: Source) -> Result<Option<LogRead>> {
         let offset = wanted.offset;
         let attempt = |generation| {
-            let wanted = Wanted { upper: wanted.upper.min(self.view().log_end()), ..wanted };
+            let wanted = ReadRequest { upper: wanted.upper.min(self.view().log_end()), ..wanted };
             let nothing = LogRead { next_offset: offset, ..LogRead::default() };
             if offset >= wanted.upper {
                 return Ok(Some(nothing));
@@ -151,7 +151,7 @@ impl LogReader {
             }
             Ok(Some(nothing))
         };
-        self.steadily(Some(offset), |generation| {
+        self.read_consistently(Some(offset), |generation| {
             self.report(attempt(generation), offset, generation)
         })
     }
@@ -175,11 +175,11 @@ impl LogReader {
         &self,
         segment: &Segment,
         position: u64,
-        wanted: Wanted,
+        wanted: ReadRequest,
         from: Source,
         generation: u64,
     ) -> Result<Option<LogRead>> {
-        let Wanted { offset, max_bytes, upper, min_one_batch } = wanted;
+        let ReadRequest { offset, max_bytes, upper, min_one_batch } = wanted;
         let left = usize::try_from(segment.size() - position).unwrap_or(usize::MAX);
         let verifies = from == Source::Scrub || self.must_verify(segment, position);
         // Verification also looks at the batch after the last one.
@@ -264,7 +264,7 @@ impl LogReader {
 
     /// Runs `attempt`, and retries it if segments were truncated, replaced or removed meanwhile. Fails unless `offset`
     /// is in the local log.
-    pub(crate) fn steadily<T>(
+    pub(crate) fn read_consistently<T>(
         &self,
         offset: Option<Offset>,
         attempt: impl Fn(u64) -> Result<T>,
@@ -288,7 +288,7 @@ impl LogReader {
                 if outcome.is_err() {
                     shared.check_usable()?;
                 }
-                return shared.judge(outcome);
+                return shared.check_io(outcome);
             }
             // Compaction and moves swap segments in memory under this lock, so one swap cannot outlast the attempts.
             drop(lock(&shared.copies));
@@ -344,7 +344,7 @@ impl LogReader {
 
 /// The parameters of a read.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted {
+pub(super) struct ReadRequest {
     pub(super) offset: Offset,
     pub(super) max_bytes: usize,
     pub(super) upper: Offset,
@@ -386,7 +386,7 @@ impl LogReader {
         max_bytes: usize,
         upper_bound: Offset,
     ) -> Result<Option<BatchPiece>> {
-        let piece = self.steadily(Some(offset), |_| {
+        let piece = self.read_consistently(Some(offset), |_| {
             let segments = self.shared.segments();
             let first = segments.partition_point(|segment| segment.base_offset <= offset);
             for segment in segments.iter().skip(first.saturating_sub(1)) {
@@ -460,7 +460,7 @@ impl LogReader {
     }
 
     fn aborted_from(&self, range: &Range<Offset>, from: Source) -> Result<Option<Vec<AbortedTxn>>> {
-        self.steadily(Some(range.start), |generation| {
+        self.read_consistently(Some(range.start), |generation| {
             let segments = self.shared.segments();
             let first =
                 segments.partition_point(|s| s.base_offset <= range.start).saturating_sub(1);
@@ -519,7 +519,7 @@ impl LogReader {
         let mut found = Verified { next: offset, bytes: 0, damage: None };
         // A read stops before a corrupt batch, so only the next one reports it.
         while found.bytes < max_bytes.max(1) {
-            let wanted = Wanted {
+            let wanted = ReadRequest {
                 offset: found.next,
                 max_bytes: max_bytes - found.bytes,
                 upper: self.view().flushed(),

@@ -40,7 +40,7 @@ mod segments;
 
 use epochs::{EpochRuns, load_epochs};
 pub(crate) use head::restore_snapshot;
-use leftovers::{offset_of, tidy};
+use leftovers::{offset_of, resolve_leftovers};
 pub(crate) use producers::{Rebuilt, producers_at, rebuild_producers};
 pub(crate) use remake::remake;
 pub(crate) use replay::replay;
@@ -101,7 +101,7 @@ pub(crate) struct Recovered {
 }
 
 pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Result<Recovered> {
-    let mut names = tidy(place)?;
+    let mut names = resolve_leftovers(place)?;
     let head = head::load_head(place, &mut names)?;
     let stored_epochs = load_epochs(place)?;
     let local_start = head.as_ref().map(|head| head.local_start);

@@ -64,7 +64,7 @@ impl LogWriter {
                 return Ok(Retained::default());
             }
         }
-        self.shared.judge(retained)
+        self.shared.check_io(retained)
     }
 
     fn retain(&self, now_ms: i64, now: Duration, high_watermark: Offset) -> Result<Retained> {
@@ -231,7 +231,7 @@ impl LogWriter {
         };
         // Without the lock, because removing large files is slow on a busy disk.
         let removed = due.iter().try_for_each(|deletion| deletion.segment.remove());
-        self.shared.judge(removed)?;
+        self.shared.check_io(removed)?;
         Ok(due.len())
     }
 
@@ -246,10 +246,10 @@ impl LogWriter {
         high_watermark: Offset,
     ) -> Result<bool> {
         let mut core = self.core()?;
-        core.growth.look(now);
+        core.growth.sample(now);
         let is_due = core.deletions.iter().any(|deletion| deletion.due <= now);
         Ok(is_due
-            || core.reserves_in_vain()
+            || core.has_excess_reserve()
             || self.shared.head.anchors.needs_saving()
             || self.shared.is_roll_due(now_ms)?
             || count_due(&self.shared, now_ms, high_watermark)? > 0)
@@ -269,7 +269,7 @@ impl LogWriter {
     ) -> Result<Retained> {
         let retained = later_if_full(self.apply_retention(now_ms, now, high_watermark))?;
         self.run_deletions(now)?;
-        if self.core()?.reserves_in_vain() {
+        if self.core()?.has_excess_reserve() {
             later_if_full(self.trim())?;
         }
         Ok(retained)
@@ -387,7 +387,7 @@ impl LogWriter {
             sync_all(shared, &dir, &work)?;
         }
         let saved = dir.checkpoints.save_start(&shared.partition, start);
-        saved.inspect_err(|error| dir.judge(error))?;
+        saved.inspect_err(|error| dir.check_io(error))?;
         let _core = self.core()?;
         if shared.generation.load(Ordering::Acquire) == generation {
             view.durable_log_start.fetch_max(start, Ordering::AcqRel);

@@ -311,13 +311,13 @@ impl Segment {
         self.seal_indexes(sync)
     }
 
-    /// Notes that blocks are reserved after the end, for [`Segment::give_back`].
+    /// Notes that blocks are reserved after the end, for [`Segment::release_surplus`].
     pub(crate) fn note_surplus(&self) {
         *lock(&self.has_surplus) = true;
     }
 
     /// Releases the reserved blocks. Can be slow on a busy disk.
-    pub(crate) fn give_back(&self) -> Result<()> {
+    pub(crate) fn release_surplus(&self) -> Result<()> {
         let mut has_surplus = lock(&self.has_surplus);
         if std::mem::take(&mut *has_surplus) {
             let trimmed = self.log.get()?.set_len(self.size());

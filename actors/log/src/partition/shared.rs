@@ -170,8 +170,8 @@ impl Core {
     }
 
     /// Returns whether the log grows too slowly to fill its preallocated blocks.
-    pub(crate) fn reserves_in_vain(&self) -> bool {
-        self.reserve.is_in_vain(&self.growth)
+    pub(crate) fn has_excess_reserve(&self) -> bool {
+        self.reserve.is_excessive(&self.growth)
     }
 }
 
@@ -236,7 +236,7 @@ impl Shared {
     }
 
     /// Increments and returns the generation. Call it before and after a change that concurrent reads must not see.
-    pub(crate) fn turn(&self) -> u64 {
+    pub(crate) fn bump_generation(&self) -> u64 {
         let generation = self.generation.fetch_add(1, Ordering::AcqRel) + 1;
         self.positions.clear(generation);
         generation
@@ -271,9 +271,9 @@ impl Shared {
     }
 
     /// Takes the directory offline if the error is a disk failure.
-    pub(crate) fn judge<T>(&self, result: Result<T>) -> Result<T> {
+    pub(crate) fn check_io<T>(&self, result: Result<T>) -> Result<T> {
         if let Err(error) = &result {
-            self.dir().judge(error);
+            self.dir().check_io(error);
         }
         result
     }

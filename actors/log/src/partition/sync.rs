@@ -136,7 +136,7 @@ fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
     }
     // The active segment's indexes need no sync, because recovery rebuilds them after a crash.
     for segment in &work.sealed {
-        let closed = segment.give_back().and_then(|()| segment.seal_indexes(true));
+        let closed = segment.release_surplus().and_then(|()| segment.seal_indexes(true));
         unless_removed(shared, segment, closed)?;
     }
     for snapshot in &work.snapshots {

@@ -25,7 +25,7 @@ use crate::format::head::{LOG_HEAD, LogHead};
 use crate::format::producer_snapshot;
 use crate::partition::anchors::{Anchor, Anchors};
 use crate::partition::log::{Log, LogView};
-use crate::partition::reader::{LogRead, LogReader, Source, Wanted};
+use crate::partition::reader::{LogRead, LogReader, ReadRequest, Source};
 use crate::partition::recovery::{producers_at, restore_snapshot};
 use crate::partition::shared::Shared;
 use crate::partition::writer::LogWriter;
@@ -114,7 +114,7 @@ impl LogReader {
     /// # Errors
     /// `Corrupt`, `Io`, `Closed`, `Offline`.
     pub fn closed_segments(&self, now_ms: i64) -> Result<Vec<ClosedSegment>> {
-        self.steadily(None, |_| {
+        self.read_consistently(None, |_| {
             let (segments, config) = (self.shared.segments(), self.shared.config());
             let (start, mut closed) = (self.view().local_start(), Vec::new());
             for pair in segments.windows(2).filter(|pair| pair[1].base_offset > start) {
@@ -150,7 +150,7 @@ impl LogReader {
         max_bytes: usize,
         upper: Offset,
     ) -> Result<LogRead> {
-        let wanted = Wanted { offset, max_bytes, upper, min_one_batch: true };
+        let wanted = ReadRequest { offset, max_bytes, upper, min_one_batch: true };
         self.read_from(wanted, Source::Scrub).map(Option::unwrap_or_default)
     }
 
@@ -159,7 +159,7 @@ impl LogReader {
     /// # Errors
     /// As [`LogReader::read`].
     pub fn producers_at(&self, offset: Offset) -> Result<Vec<u8>> {
-        self.steadily(Some(offset), |_| self.shared.snapshot_at(offset))
+        self.read_consistently(Some(offset), |_| self.shared.snapshot_at(offset))
     }
 
     /// Returns the head for a copy of this log that starts at the batch boundary `offset`.
@@ -167,7 +167,7 @@ impl LogReader {
     /// # Errors
     /// As [`LogReader::read`].
     pub fn head_at(&self, owner: Uuid, offset: Offset) -> Result<LogHead> {
-        self.steadily(Some(offset), |_| self.shared.head_at(owner, offset))
+        self.read_consistently(Some(offset), |_| self.shared.head_at(owner, offset))
     }
 
     /// Fails if only the remote store has `offset`.
@@ -196,7 +196,7 @@ impl LogWriter {
                 break;
             }
             let evict = || self.remove_oldest(&segments[..=count], owner, now);
-            shared.judge(shared.dir().with_reserve(evict))?;
+            shared.check_io(shared.dir().with_reserve(evict))?;
             if shared.view.local_start() <= damage {
                 break;
             }

@@ -30,7 +30,7 @@ impl LogReader {
         timestamp: i64,
         upper_bound: Offset,
     ) -> Result<Option<FoundTimestamp>> {
-        self.steadily(None, |generation| {
+        self.read_consistently(None, |generation| {
             let start = self.view().log_start();
             for segment in self.shared.segments().iter() {
                 if segment.base_offset >= upper_bound {
@@ -53,7 +53,7 @@ impl LogReader {
     /// # Errors
     /// As [`LogReader::offset_for_timestamp`].
     pub fn max_timestamp(&self, upper_bound: Offset) -> Result<Option<FoundTimestamp>> {
-        self.steadily(None, |generation| {
+        self.read_consistently(None, |generation| {
             let start = self.view().log_start();
             let mut best: Option<FoundTimestamp> = None;
             let segments = self.shared.segments();

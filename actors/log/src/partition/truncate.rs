@@ -33,29 +33,29 @@ impl LogWriter {
             return Ok(self.shared.view.log_end());
         }
         // Replay would otherwise restore the removed batches, or write them over their replacements.
-        self.shared.judge(self.shared.leave_journal(&mut core))?;
+        self.shared.check_io(self.shared.leave_journal(&mut core))?;
         // Local retention may be advancing the local start.
         drop(lock(&self.shared.head.writing));
         let view = &self.shared.view;
         let head_end = view.head_end.load(Ordering::Acquire);
         let first = self.shared.segments().first().map_or(0, |first| first.base_offset);
         if offset < first.max(head_end) {
-            self.shared.judge(self.begin_repair())?;
+            self.shared.check_io(self.begin_repair())?;
             // A higher log start would delete the records in the store, if this replica became the leader.
             let start = if head_end > 0 { offset.min(view.log_start()) } else { offset };
-            let result = self.start_anew(&mut core, start.max(0), None);
-            return self.judge_cut(result);
+            let result = self.reset_to(&mut core, start.max(0), None);
+            return self.check_truncation(result);
         }
         // The generation is odd in between, which makes concurrent reads retry. It must become even after an error too.
-        self.shared.turn();
+        self.shared.bump_generation();
         let result = self.cut(&mut core, offset);
-        self.shared.turn();
-        self.judge_cut(result)
+        self.shared.bump_generation();
+        self.check_truncation(result)
     }
 
     /// A partly truncated log is unusable. A disk error takes its directory offline, and a lack of file descriptors
     /// closes only the log.
-    fn judge_cut(&self, result: Result<Offset>) -> Result<Offset> {
+    fn check_truncation(&self, result: Result<Offset>) -> Result<Offset> {
         if matches!(&result, Err(error) if error.is_out_of_descriptors()) {
             tracing::error!(
                 partition = %self.shared.partition,
@@ -63,19 +63,19 @@ impl LogWriter {
             );
             self.shared.closed.store(true, Ordering::Release);
         }
-        self.shared.judge(result)
+        self.shared.check_io(result)
     }
 
     fn cut(&self, core: &mut Core, offset: Offset) -> Result<Offset> {
         let shared = &*self.shared;
         if offset < shared.view.high_watermark() {
             // This may remove the markers of transactions that readers have seen as complete.
-            shared.view.unstable.doubt();
+            shared.view.unstable.invalidate();
         }
         let segments = shared.segments();
         let keep = segments.partition_point(|s| s.base_offset <= offset).max(1);
         let Some(active) = segments.get(keep - 1) else {
-            return self.settle(core, offset, None);
+            return self.finish_truncation(core, offset, None);
         };
         let (position, end) = self.find_cut(active, offset)?;
         if self.begin_repair()? {
@@ -94,7 +94,7 @@ impl LogWriter {
         self.discard(&segments[keep..])?;
         let remake_from = active.is_damaged().then_some(active.base_offset);
         active.set_damaged(false);
-        self.settle(core, end, remake_from)
+        self.finish_truncation(core, end, remake_from)
     }
 
     /// Returns the position and the offset after the leading intact batches that end at `offset` or before.
@@ -141,7 +141,12 @@ impl LogWriter {
     }
 
     /// Sets everything that depends on the log end, durably.
-    fn settle(&self, core: &mut Core, end: Offset, remake_from: Option<Offset>) -> Result<Offset> {
+    fn finish_truncation(
+        &self,
+        core: &mut Core,
+        end: Offset,
+        remake_from: Option<Offset>,
+    ) -> Result<Offset> {
         let shared = &*self.shared;
         let view = &shared.view;
         let forgiven = |from| (from >= end).then_some(i64::MAX);
@@ -232,9 +237,9 @@ impl LogWriter {
         }
         let mut core = self.core()?;
         self.shared.unstage(&mut core);
-        self.shared.judge(self.shared.leave_journal(&mut core))?;
-        let result = self.start_anew(&mut core, offset, None);
-        self.judge_cut(result).map(|_| ())
+        self.shared.check_io(self.shared.leave_journal(&mut core))?;
+        let result = self.reset_to(&mut core, offset, None);
+        self.check_truncation(result).map(|_| ())
     }
 
     /// Durably replaces the log with one whose records before `head.local_start` are in the remote store. After a
@@ -249,30 +254,25 @@ impl LogWriter {
         }
         let mut core = self.core()?;
         self.shared.unstage(&mut core);
-        self.shared.judge(self.shared.leave_journal(&mut core))?;
+        self.shared.check_io(self.shared.leave_journal(&mut core))?;
         if head.local_start < self.shared.view.log_end() {
-            self.shared.judge(self.begin_repair())?;
+            self.shared.check_io(self.begin_repair())?;
         }
         // On a full disk, this fails while the log is still usable. Removing the segments then frees space.
-        self.shared.judge(self.shared.dir().checkpoints.lower(&self.shared.partition, 0))?;
-        let result = self.start_anew(&mut core, head.local_start, Some(head));
+        self.shared.check_io(self.shared.dir().checkpoints.lower(&self.shared.partition, 0))?;
+        let result = self.reset_to(&mut core, head.local_start, Some(head));
         if let Err(error) = &result {
             let partition = &self.shared.partition;
             tracing::error!(%partition, %error, "failed to replace a log; it is closed until the node restarts");
             self.shared.closed.store(true, Ordering::Release);
         }
-        self.shared.judge(result).map(|_| ())
+        self.shared.check_io(result).map(|_| ())
     }
 
-    fn start_anew(
-        &self,
-        core: &mut Core,
-        offset: Offset,
-        head: Option<&LogHead>,
-    ) -> Result<Offset> {
-        self.shared.turn();
+    fn reset_to(&self, core: &mut Core, offset: Offset, head: Option<&LogHead>) -> Result<Offset> {
+        self.shared.bump_generation();
         let result = self.replace_all(core, offset, head);
-        self.shared.turn();
+        self.shared.bump_generation();
         result
     }
 
@@ -324,6 +324,6 @@ impl LogWriter {
         view.recovery_point.store(offset, Ordering::Release);
         core.producers.clear();
         core.charge_producers();
-        self.settle(core, offset, None)
+        self.finish_truncation(core, offset, None)
     }
 }

@@ -48,7 +48,7 @@ impl Log {
 impl Shared {
     /// Only the active segment can have a tail, because a roll writes it.
     pub(crate) fn write_deferred(&self) -> Result<()> {
-        self.judge(self.segments().last().map_or(Ok(()), |active| active.log.flush()))
+        self.check_io(self.segments().last().map_or(Ok(()), |active| active.log.flush()))
     }
 }
 
@@ -91,9 +91,9 @@ impl LogWriter {
             }
             return Ok(written);
         }
-        if let Err(error) = self.take_room(&core.staged) {
+        if let Err(error) = self.take_space(&core.staged) {
             self.shared.unstage(core);
-            return self.shared.judge(Err(error));
+            return self.shared.check_io(Err(error));
         }
         let batches = std::mem::take(&mut core.staged);
         let mut rest = batches.as_slice();
@@ -102,12 +102,12 @@ impl LogWriter {
                 break Ok(());
             };
             let more = others.iter().take_while(|batch| batch.opens.is_none()).count();
-            let (group, behind) = rest.split_at(more + 1);
+            let (group, later) = rest.split_at(more + 1);
             match self.write_group(core, first, group, &config, deferral) {
                 Ok(bytes) => written.bytes += bytes,
                 Err(error) => break Err(error),
             }
-            rest = behind;
+            rest = later;
         };
         let unwritten = rest.len();
         written.log_end = self.shared.view.log_end();
@@ -115,7 +115,7 @@ impl LogWriter {
             let at = batches.len() - unwritten;
             core.staged = batches.into_iter().skip(at).collect();
             self.shared.unstage(core);
-            return self.shared.judge(Err(error));
+            return self.shared.check_io(Err(error));
         }
         core.projected.batches = 0;
         assert_eq!(
@@ -128,17 +128,17 @@ impl LogWriter {
 
     /// Takes the space for records. Internal topics may use more of the disk, and transaction markers all of it, so
     /// that consumers can still commit and open transactions can end when a topic has filled it.
-    fn take_room(&self, staged: &[StagedBatch]) -> Result<()> {
+    fn take_space(&self, staged: &[StagedBatch]) -> Result<()> {
         let records = staged.iter().filter(|staged| !staged.batch.header().is_control());
         let bytes = records.map(|staged| staged.batch.size_bytes() as u64).sum();
         let home = read(&self.shared.home);
         let dir = home.dir.path();
         let space = || home.place.disk.space_bytes(dir);
-        let room = match self.shared.partition.is_internal() {
-            true => &home.dir.internal_room,
-            false => &home.dir.room,
+        let limit = match self.shared.partition.is_internal() {
+            true => &home.dir.internal_headroom,
+            false => &home.dir.headroom,
         };
-        room.take(bytes, space).at("writing to", dir)
+        limit.take(bytes, space).at("writing to", dir)
     }
 
     /// Writes batches of one segment.
@@ -288,7 +288,7 @@ impl LogWriter {
     pub fn roll(&mut self) -> Result<bool> {
         let mut core = self.core()?;
         let rolled = self.roll_locked(&mut core);
-        self.shared.judge(rolled)
+        self.shared.check_io(rolled)
     }
 
     pub(crate) fn roll_locked(&self, core: &mut Core) -> Result<bool> {

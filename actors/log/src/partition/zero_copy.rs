@@ -72,7 +72,7 @@ impl LogReader {
         max_bytes: usize,
         upper_bound: Offset,
     ) -> Result<Option<LogPart>> {
-        self.steadily(Some(offset), |generation| {
+        self.read_consistently(Some(offset), |generation| {
             let Some((base_offset, position)) = self.shared.positions.get(offset) else {
                 return Ok(None);
             };
@@ -163,12 +163,12 @@ mod tests {
 
     /// A file of which only the first bytes are in memory.
     #[derive(Debug)]
-    struct Lukewarm {
+    struct PartlyCached {
         bytes: Vec<u8>,
         warm: u64,
     }
 
-    impl DiskFile for Lukewarm {
+    impl DiskFile for PartlyCached {
         fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
             let rest = self.bytes.get(offset as usize..).unwrap_or_default();
             let read = rest.len().min(buf.len());
@@ -208,7 +208,7 @@ mod tests {
         };
         let bytes: Vec<u8> = (0..3).flat_map(batch).collect();
         let (all, one) = (bytes.len() as u64, bytes.len() as u64 / 3);
-        let mut file = Lukewarm { bytes, warm: 0 };
+        let mut file = PartlyCached { bytes, warm: 0 };
         for (warm, batches) in [(all, 3), (all - 1, 2), (one * 2 + 100, 2), (one + 100, 1), (50, 0)]
         {
             file.warm = warm;

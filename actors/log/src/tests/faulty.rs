@@ -59,7 +59,7 @@ impl FaultyDisk {
         }
     }
 
-    fn judge(faults: &Mutex<Faults>, path: &Path) -> io::Result<()> {
+    fn check_path(faults: &Mutex<Faults>, path: &Path) -> io::Result<()> {
         match &faults.lock().unwrap().writes {
             Some((prefix, kind)) if path.starts_with(prefix) => Err((*kind).into()),
             _ => Ok(()),
@@ -76,7 +76,7 @@ impl Drop for FaultyFile {
 impl Disk for FaultyDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         if mode != OpenMode::Read && !path.exists() {
-            Self::judge(&self.faults, path)?;
+            Self::check_path(&self.faults, path)?;
         }
         self.count()?;
         let file = RealDisk.open(path, mode)?;
@@ -84,14 +84,14 @@ impl Disk for FaultyDisk {
         Ok(Arc::new(FaultyFile { path: path.to_owned(), file, faults: self.faults.clone() }))
     }
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        Self::judge(&self.faults, path)?;
+        Self::check_path(&self.faults, path)?;
         RealDisk.create_dir_all(path)
     }
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         RealDisk.read_dir(path)
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        Self::judge(&self.faults, from)?;
+        Self::check_path(&self.faults, from)?;
         RealDisk.rename(from, to)
     }
     fn remove_file(&self, path: &Path) -> io::Result<()> {
@@ -129,7 +129,7 @@ impl DiskFile for FaultyFile {
     }
     fn write_all_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         // Half of it gets through.
-        let half = FaultyDisk::judge(&self.faults, &self.path);
+        let half = FaultyDisk::check_path(&self.faults, &self.path);
         if half.is_err() {
             self.file.write_all_at(&slices[..slices.len() / 2], offset)?;
         }

@@ -217,10 +217,10 @@ fn a_read_during_a_truncation_fails_and_a_later_one_succeeds() {
     let log = bed.create(small_segments());
     let mut writer = log.take_lease(lease(0)).unwrap();
     append(&mut writer, batch(3));
-    log.shared.turn();
+    log.shared.bump_generation();
     let error = log.reader().read(0, 1024, 3, true).unwrap_err();
     assert!(matches!(error, LogError::Changing { .. }), "{error}");
     assert!(!error.takes_dir_offline() && log.is_whole());
-    log.shared.turn();
+    log.shared.bump_generation();
     assert_eq!(read_from(&log.reader(), 0), [(0, 3)]);
 }

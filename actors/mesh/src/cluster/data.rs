@@ -202,7 +202,7 @@ async fn connect(inner: Arc<Inner>, link: Arc<Link>, service: &'static str, fail
         return;
     };
     let error = match dial(&inner, node, &address, Purpose::Data, || ()).await {
-        Outcome::Linked(incarnation, _, wire, _) if incarnation == link.life => {
+        Outcome::Linked(incarnation, _, wire, _) if incarnation == link.incarnation => {
             link.data.outgoing(service, |outgoing| {
                 outgoing.idle = Some(Connection::new(wire));
                 outgoing.connected_at = inner.clock.monotonic();
@@ -223,7 +223,7 @@ pub(super) async fn accept(
     proved: Proved,
 ) -> Result<(), HandshakeError> {
     let link = inner.link_to(proved.peer.node);
-    let link = link.filter(|link| link.life == proved.peer.incarnation);
+    let link = link.filter(|link| link.incarnation == proved.peer.incarnation);
     let Some((link, runtime)) = link.zip(inner.services.data_runtime()) else {
         let reason = "the node has no link to the caller, or no data service yet".to_owned();
         return proved.decide(&mut wire, Err(reason)).await;

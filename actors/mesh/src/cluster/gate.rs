@@ -118,13 +118,17 @@ impl Actor for Gate {
     }
 }
 
-fn group(node: NodeId, life: Incarnation) -> String {
-    format!("gate {node}.{life}")
+fn group(node: NodeId, incarnation: Incarnation) -> String {
+    format!("gate {node}.{incarnation}")
 }
 
 /// Finds the gate of a node's incarnation through one session of the node server.
-pub(super) fn find(node: NodeId, life: Incarnation, session: u64) -> Option<ActorRef<GateMessage>> {
-    let members = pg::get_scoped_members(&SCOPE.to_owned(), &group(node, life));
+pub(super) fn find(
+    node: NodeId,
+    incarnation: Incarnation,
+    session: u64,
+) -> Option<ActorRef<GateMessage>> {
+    let members = pg::get_scoped_members(&SCOPE.to_owned(), &group(node, incarnation));
     let through = |id: ActorId| matches!(id, ActorId::Remote { node_id, .. } if node_id == session);
     let gate = members.into_iter().find(|member| through(member.get_id()))?;
     // The cast is valid: only gates join a gate's group, and the session is with a node of this cluster.

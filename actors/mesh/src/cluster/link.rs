@@ -38,7 +38,7 @@ pub(super) enum Passage {
 pub(super) struct Link {
     pub(super) number: u64,
     pub(super) peer: NodeId,
-    pub(super) life: Incarnation,
+    pub(super) incarnation: Incarnation,
     /// The key that both ends proved.
     pub(super) secret: Secret,
     passage: watch::Sender<Passage>,
@@ -65,7 +65,7 @@ impl Link {
     pub(super) fn new(
         number: u64,
         peer: NodeId,
-        life: Incarnation,
+        incarnation: Incarnation,
         secret: Secret,
         options: &ClusterOptions,
         now: Duration,
@@ -73,7 +73,7 @@ impl Link {
         Self {
             number,
             peer,
-            life,
+            incarnation,
             secret,
             passage: watch::Sender::new(Passage::Open),
             seen: AtomicBool::new(false),
@@ -135,7 +135,7 @@ impl Link {
 
     /// Looks up the peer's gate through this session. Returns whether it was found.
     pub(super) fn find_gate(&self, session: u64) -> bool {
-        let found = gate::find(self.peer, self.life, session);
+        let found = gate::find(self.peer, self.incarnation, session);
         let mut gate = lock(&self.gate);
         *gate = found.map(|found| (session, found));
         gate.is_some()

@@ -111,7 +111,7 @@ impl Actor for LinkSupervisor {
     ) -> Result<Box<Shell>, ActorProcessingErr> {
         // Close the links that an earlier incarnation of this supervisor left open.
         if let Some(link) = inner.link_to(node) {
-            inner.tell(LinkEvent::Down(node, link.life), None);
+            inner.publish(LinkEvent::Down(node, link.incarnation), None);
         }
         lock(&inner.numbers).retain(|_, link| {
             let keep = link.peer != node;
@@ -185,10 +185,10 @@ impl Shell {
                 Event::Dialled(attempt, self.dialled(*outcome))
             }
             PeerMessage::Offered(offer) => {
-                let (number, life) = (offer.proved.link, offer.proved.peer.incarnation);
+                let (number, incarnation) = (offer.proved.link, offer.proved.peer.incarnation);
                 let secret = offer.proved.secret.clone();
-                self.held.insert(number, (Held::Offered(offer), life, secret));
-                Event::Offered(number, life)
+                self.held.insert(number, (Held::Offered(offer), incarnation, secret));
+                Event::Offered(number, incarnation)
             }
             PeerMessage::Broken(number) => Event::Broken(number),
             PeerMessage::Gone(number) => Event::Gone(number),
@@ -215,10 +215,10 @@ impl Shell {
         match outcome {
             Outcome::Refused => Dialled::Refused,
             Outcome::Failed => Dialled::Failed,
-            Outcome::Declined(life) => Dialled::Declined(life),
-            Outcome::Linked(life, number, stream, secret) => {
-                self.held.insert(number, (Held::Dialled(stream), life, secret));
-                Dialled::Linked(life, number)
+            Outcome::Declined(incarnation) => Dialled::Declined(incarnation),
+            Outcome::Linked(incarnation, number, stream, secret) => {
+                self.held.insert(number, (Held::Dialled(stream), incarnation, secret));
+                Dialled::Linked(incarnation, number)
             }
         }
     }
@@ -241,9 +241,9 @@ impl Shell {
                     decide(&self.inner, *offer, Err(reason), |_| ());
                 }
             }
-            Action::Tell(event) => {
+            Action::Publish(event) => {
                 let link = self.state.link().and_then(|number| self.links.get(&number));
-                self.inner.tell(event, link);
+                self.inner.publish(event, link);
             }
         }
     }
@@ -266,14 +266,14 @@ impl Shell {
     }
 
     fn admit(&mut self, number: u64) {
-        let Some((held, life, secret)) = self.held.get_mut(&number) else {
+        let Some((held, incarnation, secret)) = self.held.get_mut(&number) else {
             return;
         };
-        let (held, life) = (std::mem::replace(held, Held::HandedOver), *life);
+        let (held, incarnation) = (std::mem::replace(held, Held::HandedOver), *incarnation);
         let link = Arc::new(Link::new(
             number,
             self.node,
-            life,
+            incarnation,
             secret.clone(),
             &self.inner.options,
             self.inner.clock.monotonic(),
@@ -308,7 +308,7 @@ impl Shell {
             };
             let stream = Box::new(LinkStream {
                 wire,
-                label: server::label(link.peer, link.life, number),
+                label: server::label(link.peer, link.incarnation, number),
                 link,
                 clock: inner.clock.clone(),
                 idle_limit: inner.options.idle_limit,

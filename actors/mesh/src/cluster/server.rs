@@ -101,8 +101,8 @@ pub(super) fn subscribe(inner: &Arc<Inner>) -> Result<(), ClusterError> {
 }
 
 /// The label that identifies a connection in the node server's events.
-pub(super) fn label(node: NodeId, life: Incarnation, number: u64) -> String {
-    format!("{node}.{life}#{number}")
+pub(super) fn label(node: NodeId, incarnation: Incarnation, number: u64) -> String {
+    format!("{node}.{incarnation}#{number}")
 }
 
 fn parse(label: &str) -> Option<(NodeId, u64)> {

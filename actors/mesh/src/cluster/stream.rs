@@ -40,7 +40,7 @@ impl ClusterBidiStream for LinkStream {
         let (read, write) = self.wire.split();
         let reader = Reader {
             inner: BufReader::with_capacity(READ_BUFFER_BYTES, read),
-            door: Door::new(&self.link),
+            watch: PassageWatch::new(&self.link),
             link: Arc::clone(&self.link),
             last_read: self.clock.monotonic(),
             idle: self.clock.sleep(self.idle_limit),
@@ -51,7 +51,7 @@ impl ClusterBidiStream for LinkStream {
         };
         let writer = Writer {
             inner: write,
-            door: Door::new(&self.link),
+            watch: PassageWatch::new(&self.link),
             link: self.link,
             frames: Frames::default(),
         };
@@ -64,12 +64,12 @@ impl ClusterBidiStream for LinkStream {
 }
 
 /// Tracks whether the link carries traffic, and wakes the task when that changes.
-struct Door {
+struct PassageWatch {
     passage: watch::Receiver<Passage>,
     change: Boxed,
 }
 
-impl Door {
+impl PassageWatch {
     fn new(link: &Link) -> Self {
         let passage = link.passage();
         let change = change(passage.clone());
@@ -104,7 +104,7 @@ fn change(mut passage: watch::Receiver<Passage>) -> Boxed {
 
 struct Reader {
     inner: BufReader<BoxRead>,
-    door: Door,
+    watch: PassageWatch,
     link: Arc<Link>,
     clock: SharedClock,
     idle_limit: Duration,
@@ -128,7 +128,7 @@ impl Reader {
         context: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<usize>> {
-        if self.door.poll(context)?.is_ready() {
+        if self.watch.poll(context)?.is_ready() {
             let before = buf.filled().len();
             if Pin::new(&mut self.inner).poll_read(context, buf)?.is_ready() {
                 self.last_read = self.clock.monotonic();
@@ -177,7 +177,7 @@ impl Drop for Reader {
 
 struct Writer {
     inner: BoxWrite,
-    door: Door,
+    watch: PassageWatch,
     link: Arc<Link>,
     frames: Frames,
 }
@@ -188,7 +188,7 @@ impl AsyncWrite for Writer {
         context: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.door.poll(context))?;
+        ready!(self.watch.poll(context))?;
         let written = ready!(Pin::new(&mut self.inner).poll_write(context, buf))?;
         self.link.count_written(written);
         for _ in 0..self.frames.pass(buf.get(..written).unwrap_or(buf)) {
@@ -199,7 +199,7 @@ impl AsyncWrite for Writer {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         // TLS waits here for the socket, and a closed link must end that wait.
-        ready!(self.door.poll(context))?;
+        ready!(self.watch.poll(context))?;
         Pin::new(&mut self.inner).poll_flush(context)
     }
 

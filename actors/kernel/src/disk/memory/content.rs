@@ -9,12 +9,12 @@ const BLOCK_BYTES: usize = 64 * 1024;
 
 /// The capacity that all files of a disk share.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct Capacity {
     capacity_bytes: u64,
     used_bytes: AtomicU64,
 }
 
-impl Room {
+impl Capacity {
     pub(super) fn new(capacity_bytes: u64) -> Self {
         Self { capacity_bytes, used_bytes: AtomicU64::new(0) }
     }
@@ -38,20 +38,20 @@ impl Room {
         updated.map(drop).map_err(full)
     }
 
-    fn give_back(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         self.used_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
     }
 }
 
 pub(super) struct Content {
-    room: Arc<Room>,
+    room: Arc<Capacity>,
     size_bytes: u64,
     /// Bytes that are missing from a block read as zeros.
     blocks: Vec<Vec<u8>>,
 }
 
 impl Content {
-    pub(super) fn new(room: Arc<Room>) -> Self {
+    pub(super) fn new(room: Arc<Capacity>) -> Self {
         Self { room, size_bytes: 0, blocks: Vec::new() }
     }
 
@@ -115,7 +115,7 @@ impl Content {
                 cut += last.len().saturating_sub(start);
                 last.truncate(start);
             }
-            self.room.give_back(cut);
+            self.room.release(cut);
         }
         self.size_bytes = size_bytes;
     }

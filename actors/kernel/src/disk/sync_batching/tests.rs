@@ -15,13 +15,13 @@ impl DiskTree for CountingTree {
     }
 }
 
-fn disks() -> (SimDisk, GatheringDisk) {
+fn disks() -> (SimDisk, SyncBatchingDisk) {
     let sim = SimDisk::new(Arc::new(SystemClock::new()));
-    (sim.clone(), GatheringDisk::new(Arc::new(sim)))
+    (sim.clone(), SyncBatchingDisk::new(Arc::new(sim)))
 }
 
 /// Writes and syncs `count` files and their directory.
-fn write_files(disk: &GatheringDisk, count: usize) {
+fn write_files(disk: &SyncBatchingDisk, count: usize) {
     for at in 0..count {
         let path = PathBuf::from(format!("/file-{at}"));
         let file = disk.open(&path, OpenMode::Create).unwrap();
@@ -34,10 +34,10 @@ fn write_files(disk: &GatheringDisk, count: usize) {
 #[test]
 fn what_is_held_is_durable_once_settled_and_not_before() {
     let (sim, disk) = disks();
-    disk.hold(None);
+    disk.defer_syncs(None);
     write_files(&disk, 100);
     assert!(!sim.is_synced());
-    disk.settle(None).unwrap();
+    disk.sync_deferred(None).unwrap();
     sim.power_cut_losing_all();
     for at in 0..100 {
         let path = PathBuf::from(format!("/file-{at}"));
@@ -48,8 +48,8 @@ fn what_is_held_is_durable_once_settled_and_not_before() {
 #[test]
 fn without_hold_a_sync_is_a_sync() {
     let (sim, disk) = disks();
-    disk.hold(None);
-    disk.settle(None).unwrap();
+    disk.defer_syncs(None);
+    disk.sync_deferred(None).unwrap();
     write_files(&disk, 1);
     assert!(sim.is_synced());
 }
@@ -59,9 +59,9 @@ fn a_few_are_synced_one_by_one_and_many_with_the_tree() {
     for (files, trees) in [(MANY - 2, 0), (MANY + 1, 1)] {
         let (sim, disk) = disks();
         let tree = CountingTree::default();
-        disk.hold(Some(&tree));
+        disk.defer_syncs(Some(&tree));
         write_files(&disk, files);
-        disk.settle(Some(&tree)).unwrap();
+        disk.sync_deferred(Some(&tree)).unwrap();
         assert_eq!(tree.0.load(Ordering::Relaxed), trees);
         assert_eq!(sim.is_synced(), trees == 0);
     }
@@ -70,8 +70,8 @@ fn a_few_are_synced_one_by_one_and_many_with_the_tree() {
 #[test]
 fn a_failed_sync_fails_the_settling() {
     let (sim, disk) = disks();
-    disk.hold(None);
+    disk.defer_syncs(None);
     write_files(&disk, 3);
     sim.fail(DiskFault::next(DiskOp::SyncData));
-    assert!(disk.settle(None).is_err());
+    assert!(disk.sync_deferred(None).is_err());
 }

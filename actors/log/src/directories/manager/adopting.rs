@@ -65,15 +65,15 @@ impl LogManager {
         let dir = self.home_for(adoption)?;
         let target = dir.state.path().join(dir_name(partition));
         self.check_free(partition, &target)?;
-        self.make_way(dir, partition)?;
+        self.forget_earlier_log(dir, partition)?;
         let moved = adoption.moves && self.try_move(&adoption.source.folder, &target)?;
         let placed = if moved {
             progress(adoption.source.size_bytes);
-            self.settle(&target, adoption, progress)
+            self.convert(&target, adoption, progress)
         } else {
             self.copy(dir, &target, adoption, progress)
         };
-        let adopted = placed.and_then(|()| self.bring_in(dir, &target, adoption));
+        let adopted = placed.and_then(|()| self.install(dir, &target, adoption));
         if adopted.is_err() && moved {
             self.rename_durably(&target, &adoption.source.folder)?;
         }
@@ -158,7 +158,7 @@ impl LogManager {
         let growing = dir.state.path().join(name);
         let copied = self
             .copy_files(&adoption.source.folder, &growing, progress)
-            .and_then(|()| self.settle(&growing, adoption, progress))
+            .and_then(|()| self.convert(&growing, adoption, progress))
             .and_then(|()| self.rename_durably(&growing, target));
         if copied.is_err() {
             // The caller needs the original error. The next start removes what is left.
@@ -195,7 +195,7 @@ impl LogManager {
     }
 
     /// Truncates a torn tail, rebuilds the indexes, writes the new topic id and syncs the directory.
-    fn settle(
+    fn convert(
         &self,
         folder: &Path,
         adoption: &Adoption,
@@ -219,7 +219,7 @@ impl LogManager {
         self.disk.sync_dir(folder).at("syncing", folder)
     }
 
-    fn bring_in(&self, dir: &Dir, folder: &Path, adoption: &Adoption) -> Result<Log> {
+    fn install(&self, dir: &Dir, folder: &Path, adoption: &Adoption) -> Result<Log> {
         let _one_at_a_time = lock(&self.changes);
         let report = &adoption.report;
         dir.state.checkpoints.set(&adoption.partition, report.log_start..report.log_end)?;

@@ -27,7 +27,7 @@ impl LogManager {
                     %error,
                     "failed to write the checkpoints of a log directory"
                 );
-                dir.state.judge(&error);
+                dir.state.check_io(&error);
             }
         }
     }
@@ -47,8 +47,8 @@ impl LogManager {
         // Recovery takes the epochs before the recovery point from their file, so the points are read first.
         let mut points = Vec::with_capacity(mine.len());
         points.extend(mine.iter().map(|log| {
-            let turn = log.shared.generation.load(Ordering::Acquire);
-            (turn, log.view().recovery_point())
+            let generation = log.shared.generation.load(Ordering::Acquire);
+            (generation, log.view().recovery_point())
         }));
         save_epochs(&mine)?;
         let summaries =
@@ -69,8 +69,9 @@ impl LogManager {
         };
         write(LOG_START, &|_, _, log| log.view().log_start())?;
         write(RECOVERY_POINT, &|old, at, log| {
-            let (turn, point) = points[at];
-            match turn % 2 == 0 && log.shared.generation.load(Ordering::Acquire) == turn {
+            let (generation, point) = points[at];
+            match generation % 2 == 0 && log.shared.generation.load(Ordering::Acquire) == generation
+            {
                 true => point,
                 // A concurrent truncation writes a lower point itself.
                 false => old.get(log.partition()).copied().unwrap_or(0),
@@ -87,14 +88,14 @@ impl LogManager {
         for dir in &self.dirs {
             *lock(&dir.state.swaps_are_over) = true;
             if let Err(error) = self.finish_replay(dir) {
-                dir.state.judge(&error);
+                dir.state.check_io(&error);
             }
             // Commits and retirements rely on syncs, which are deferred from here on.
             dir.state.journal.stop();
         }
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
             let outcome = self
-                .together(dir, &self.logs_in(dir), Log::close)
+                .with_batched_syncs(dir, &self.logs_in(dir), Log::close)
                 .and_then(|()| self.checkpoint_dir(dir))
                 .and_then(|()| {
                     if !self.remove_journal(dir)? || !lock(&dir.failed).is_empty() {
@@ -124,13 +125,13 @@ impl LogManager {
     pub(super) fn save_epochs_together(&self, dir: &Dir) -> Result<()> {
         let mut logs = self.logs_in(dir);
         logs.retain(|log| *lock(&log.shared.stored_epochs) != Some(log.shared.epochs_to_store()));
-        self.together(dir, &logs, |log| {
+        self.with_batched_syncs(dir, &logs, |log| {
             let path = log.folder().join(LEADER_EPOCHS);
             let text = log.shared.epochs_to_store().render();
             let written = self.disk.write_aside(&path, text.as_bytes());
             written.at("writing", &path)
         })?;
-        self.together(dir, &logs, |log| {
+        self.with_batched_syncs(dir, &logs, |log| {
             let path = log.folder().join(LEADER_EPOCHS);
             self.disk.put_in_place(&path).at("replacing", &path)?;
             *lock(&log.shared.stored_epochs) = Some(log.shared.epochs_to_store());
@@ -139,20 +140,20 @@ impl LogManager {
     }
 
     /// Runs `work` on each log, and combines its syncs into a few. They are complete on return.
-    fn together(
+    fn with_batched_syncs(
         &self,
         dir: &Dir,
         logs: &[Log],
         work: impl Fn(&Log) -> Result<()> + Sync,
     ) -> Result<()> {
-        self.gather.hold(dir.tree.as_deref());
+        self.sync_batch.defer_syncs(dir.tree.as_deref());
         // A log that lacks disk space does not keep the others from being synced.
         let done =
             in_parallel(self.recovery_threads, logs.iter().collect(), |log| match work(log) {
                 Err(error) if !error.is_out_of_room() => Err(error),
                 result => Ok(result),
             });
-        let settled = self.gather.settle(dir.tree.as_deref());
+        let settled = self.sync_batch.sync_deferred(dir.tree.as_deref());
         if let Err(error) = &settled {
             dir.state.fail(&format!("fsync failed: {error}"));
         }

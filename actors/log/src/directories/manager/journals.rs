@@ -66,7 +66,7 @@ impl LogManager {
         if let Some(dir) = self.dirs.iter().find(|dir| Arc::ptr_eq(&dir.state, state))
             && let Err(error) = self.finish_replay(dir)
         {
-            state.judge(&error);
+            state.check_io(&error);
         }
         state.journal.close_active();
     }
@@ -116,7 +116,7 @@ impl LogManager {
             if !matches!(error, LogError::Closed { .. }) {
                 tracing::warn!(dir = %dir.path().display(), %error, "failed to retire a journal file");
             }
-            dir.judge(error);
+            dir.check_io(error);
         }
         result.is_ok()
     }

@@ -82,9 +82,9 @@ impl LogManager {
         *lock(&dir.unreplayed) = dir.state.journal.read(dir.clean)?;
         let missing = self.find_missing(dir)?;
         summary.journaled += lock(&dir.unreplayed).len();
-        self.gather.hold(dir.tree.as_deref());
+        self.sync_batch.defer_syncs(dir.tree.as_deref());
         let loaded = self.load_logs(dir, summary);
-        let settled = self.gather.settle(dir.tree.as_deref());
+        let settled = self.sync_batch.sync_deferred(dir.tree.as_deref());
         let copies = loaded?;
         settled.at("syncing", root)?;
         self.note_losses(dir, missing)?;
@@ -137,7 +137,7 @@ impl LogManager {
                 continue;
             }
             if parse_retired_dir_name(&entry.name, DELETE_DIR).is_some() {
-                self.bury(dir.state.clone(), root.join(&entry.name), 0);
+                self.queue_removal(dir.state.clone(), root.join(&entry.name), 0);
                 continue;
             }
             if let Some(partition) = parse_retired_dir_name(&entry.name, FUTURE_DIR) {
@@ -211,7 +211,7 @@ impl LogManager {
         }
         if readable_id.is_none() && !self.was_synced(dir, partition) {
             let entries = self.disk.read_dir(&path).at("listing", &path)?;
-            if entries.iter().all(is_of_a_beginning) {
+            if entries.iter().all(is_initial_file) {
                 self.disk.remove_dir_all(&path).at("removing", &path)?;
                 // Durably, because the partition may be recreated in another directory.
                 let parent = dir.state.path();
@@ -326,7 +326,7 @@ impl LogManager {
 }
 
 /// Returns whether a partition directory whose creation was interrupted can contain this entry.
-pub(super) fn is_of_a_beginning(entry: &DirEntry) -> bool {
+pub(super) fn is_initial_file(entry: &DirEntry) -> bool {
     let name = entry.name.strip_suffix(".tmp").unwrap_or(&entry.name);
     let of_segments = [INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT];
     let is_known = [PARTITION_METADATA, LEADER_EPOCHS].contains(&name)
@@ -374,7 +374,7 @@ impl LogManager {
         }
         let loaded = self.load_one(dir, partition).inspect_err(|error| {
             if let LogError::Io { .. } | LogError::Offline { .. } = error {
-                dir.state.judge(error);
+                dir.state.check_io(error);
             } else {
                 lock(&dir.failed).insert(partition.clone(), LoadFailure::Corrupt);
             }
@@ -408,7 +408,7 @@ impl LogManager {
             checkpoints.lower(partition, end)
         };
         correct().inspect_err(|error| {
-            dir.state.judge(error);
+            dir.state.check_io(error);
             log.mark_closed();
             write(&self.logs).remove(partition);
             dir.state.count_log(-1);

@@ -175,7 +175,9 @@ impl LogManager {
         let retired = std::mem::take(&mut *lock(&self.retired));
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
             let mut gone = retired.iter().filter(|partition| !self.belongs_to(dir, partition));
-            if let Err(error) = gone.try_for_each(|partition| self.make_way(dir, partition)) {
+            if let Err(error) =
+                gone.try_for_each(|partition| self.forget_earlier_log(dir, partition))
+            {
                 tracing::warn!(%error, "failed to remove deleted logs from the checkpoints; will retry");
                 lock(&self.retired).extend(retired.iter().cloned());
             }

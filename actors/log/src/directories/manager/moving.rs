@@ -33,7 +33,7 @@ use crate::partition::writer::LogWriter;
 
 mod copying;
 
-use copying::{begin_anew, copy, is_beginning_of, restart, sync};
+use copying::{copy, is_prefix_of, reset_writer, restart, sync};
 
 /// The maximum number of bytes that are copied while the writer is blocked.
 const HELD_UP_BYTES: usize = 1 << 20;
@@ -103,7 +103,7 @@ impl LogManager {
         let synced = self.place(path.clone()).sync_made();
         let synced = synced.and_then(|()| self.disk.sync_dir(&path).at("syncing", &path));
         if let Err(error) = synced {
-            dir.state.judge(&error);
+            dir.state.check_io(&error);
             self.discard(&dir.state, path, partition);
             return Err(error);
         }
@@ -181,7 +181,7 @@ impl LogManager {
                 futures.remove(partition);
             }
         } else if done.is_err() {
-            begin_anew(&mut writer);
+            reset_writer(&mut writer);
         }
         done
     }
@@ -193,7 +193,7 @@ impl LogManager {
         writer: &mut LogWriter,
         max_bytes: usize,
     ) -> Result<MoveStep> {
-        if !is_beginning_of(&future.log, current) {
+        if !is_prefix_of(&future.log, current) {
             restart(current, writer)?;
         }
         match copy(current, &future.log, writer, max_bytes)? {
@@ -217,7 +217,7 @@ impl LogManager {
         if !core.staged.is_empty() || !current.is_whole() {
             return Ok(false);
         }
-        if !is_beginning_of(&future.log, current) {
+        if !is_prefix_of(&future.log, current) {
             return Ok(false);
         }
         copy(current, &future.log, writer, HELD_UP_BYTES)?;
@@ -228,11 +228,11 @@ impl LogManager {
         *write(&future.log.shared.epochs) = read(&shared.epochs).clone();
         lock(&future.log.shared.core).unsynced.folder = true;
         sync(writer)?;
-        future.log.shared.judge(future.log.shared.save_epochs())?;
+        future.log.shared.check_io(future.log.shared.save_epochs())?;
         let partition = current.partition();
         let (from, to) = (current.directory(), future.log.directory());
         let renamed = self.take_place(current, future);
-        future.log.shared.judge(renamed)?;
+        future.log.shared.check_io(renamed)?;
         let (old, place) = (current.folder(), shared.place());
         shared.adopt_home(&mut core, &future.log);
         drop(core);
@@ -246,11 +246,11 @@ impl LogManager {
             from.checkpoints.forget(partition)
         });
         match moved {
-            Err(error) => from.judge(&error),
+            Err(error) => from.check_io(&error),
             Ok(()) => {
                 place.folder.moved_to(gone.clone());
                 let delay_ms = current.config().file_delete_delay_ms;
-                self.bury(from.clone(), gone, delay_ms);
+                self.queue_removal(from.clone(), gone, delay_ms);
             }
         }
         // Still under `changes`, because a cancellation would now delete the log's own directory.
@@ -313,8 +313,8 @@ impl LogManager {
         // Durably, or a cancelled move would resume after a power loss.
         let sync = |()| self.disk.sync_dir(dir.path()).at("syncing", dir.path());
         match dir.with_reserve(rename).and_then(sync) {
-            Err(error) => dir.judge(&error),
-            Ok(()) => self.bury(dir.clone(), gone, 0),
+            Err(error) => dir.check_io(&error),
+            Ok(()) => self.queue_removal(dir.clone(), gone, 0),
         }
     }
 
@@ -347,7 +347,7 @@ impl LogManager {
                     %error,
                     "failed to resume moving a replica to another log directory; discarding the partial copy"
                 );
-                dir.state.judge(&error);
+                dir.state.check_io(&error);
                 self.discard(&dir.state, path, partition);
             }
         }

@@ -33,7 +33,7 @@ impl LogManager {
                 && let Err(error) = self.write_append_times(dir, &new)
             {
                 // With the old file, producers expire later after a restart.
-                dir.state.judge(&error);
+                dir.state.check_io(&error);
             }
             all.append(&mut new);
         }

@@ -31,12 +31,12 @@ impl LogManager {
         let delay_ms = self.get(partition).map_or(0, |log| log.config().file_delete_delay_ms);
         let (dir, path) = self.retire(partition, DELETE_DIR)?;
         let delay_ms = if !dir.is_offline() && dir.is_low_on_space() { 0 } else { delay_ms };
-        self.bury(dir, path, delay_ms);
+        self.queue_removal(dir, path, delay_ms);
         Ok(())
     }
 
     /// Queues an unused partition directory for removal.
-    pub(super) fn bury(&self, dir: Arc<DirState>, path: PathBuf, delay_ms: i64) {
+    pub(super) fn queue_removal(&self, dir: Arc<DirState>, path: PathBuf, delay_ms: i64) {
         let delay = Duration::from_millis(delay_ms.max(0).unsigned_abs());
         let due = self.clock.monotonic() + delay;
         lock(&self.dead).insert((due, path), dir);
@@ -99,7 +99,7 @@ impl LogManager {
                 log.shared.place().folder.moved_to(to.clone());
                 self.disk.sync_dir(dir.path()).at("syncing", dir.path())
             });
-        log.shared.judge(moved)?;
+        log.shared.check_io(moved)?;
         write(&self.logs).remove(partition);
         dir.count_log(-1);
         Ok((dir, to))
@@ -151,7 +151,7 @@ impl LogManager {
                 false => self.remove_folder(&path, &is_over),
             };
             let is_gone = is_gone.at("removing", &path).unwrap_or_else(|error| {
-                dir.judge(&error);
+                dir.check_io(&error);
                 true
             });
             if is_gone {

@@ -16,12 +16,12 @@ const ATTEMPTS: usize = 4;
 
 /// A disk that closes idle files and retries when the process or the machine is out of file descriptors.
 #[derive(Debug)]
-pub(crate) struct SparingDisk {
+pub(crate) struct DescriptorRetryDisk {
     disk: SharedDisk,
     cache: Arc<FileCache>,
 }
 
-impl SparingDisk {
+impl DescriptorRetryDisk {
     pub(crate) fn new(disk: SharedDisk, cache: Arc<FileCache>) -> Self {
         Self { disk, cache }
     }
@@ -39,7 +39,7 @@ impl SparingDisk {
     }
 }
 
-impl Disk for SparingDisk {
+impl Disk for DescriptorRetryDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         self.attempt(|| self.disk.open(path, mode))
     }

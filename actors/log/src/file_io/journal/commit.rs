@@ -48,7 +48,7 @@ impl JournalCommit {
         if let Some(dir) = &self.dir {
             entries = std::mem::take(&mut lock(&dir.journal.queue).submitted);
             durable = dir.journal.commit(dir, &entries).unwrap_or_else(|error| {
-                dir.judge(&error);
+                dir.check_io(&error);
                 0
             });
         }
@@ -165,7 +165,7 @@ impl Journal {
         if end > len {
             len = (end + end.min(GROWTH_BYTES)).min(limit);
             let space = || self.disk.space_bytes(path);
-            let taken = dir.room.take(len - slot.len, space);
+            let taken = dir.headroom.take(len - slot.len, space);
             taken.at("extending the journal in", path)?;
             for start in (end..len).step_by(ZEROS.len()) {
                 let count = ZEROS.len().min((len - start) as usize);

@@ -23,13 +23,13 @@ use crate::partition::writer::read_control;
 
 /// The decision for a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Outcome {
     /// The batch is kept unchanged.
-    Stays,
+    Keep,
     /// The batch is replaced by these bytes.
-    Changes(Bytes),
+    Rewrite(Bytes),
     /// The batch is removed.
-    Goes,
+    Remove,
 }
 
 /// The batch that holds a producer's latest sequence or epoch.
@@ -127,23 +127,23 @@ impl Filter {
     ///
     /// # Errors
     /// Fails if the records cannot be decoded or encoded.
-    pub(super) fn judge(
+    pub(super) fn classify(
         &mut self,
         header: &BatchHeader,
         batch: &Bytes,
-    ) -> Result<(Fate, Option<AbortedTxn>), RecordsError> {
+    ) -> Result<(Outcome, Option<AbortedTxn>), RecordsError> {
         if header.is_control() {
-            return self.judge_marker(header, batch);
+            return self.classify_marker(header, batch);
         }
         let is_aborted = self.txns.pass(header);
         if header.base_offset >= self.known_to && !is_aborted {
-            return Ok((Fate::Stays, None));
+            return Ok((Outcome::Keep, None));
         }
         let mut kept = Vec::new();
         if !is_aborted {
             for record in records(batch, Limits::default()) {
                 let record = record?;
-                if self.stays(header, &record) {
+                if self.keeps(header, &record) {
                     kept.push(record);
                 }
             }
@@ -153,21 +153,21 @@ impl Filter {
             Some(Last::Batch(offset)) if *offset == header.last_offset()
         );
         if kept.is_empty() && !is_last {
-            return Ok((Fate::Goes, None));
+            return Ok((Outcome::Remove, None));
         }
         let has_tombstone = kept.iter().any(|record| record.value.is_none());
         let is_new = has_tombstone && header.delete_horizon_ms().is_none();
         let is_whole = usize::try_from(header.record_count) == Ok(kept.len());
         if is_whole && !is_new {
-            return Ok((Fate::Stays, None));
+            return Ok((Outcome::Keep, None));
         }
         let horizon = header.delete_horizon_ms().unwrap_or(self.horizon_ms);
         let horizon = Some(horizon).filter(|_| has_tombstone);
         let changed = rebuild_batch(header, &kept, horizon)?;
-        Ok((Fate::Changes(Bytes::from(changed)), None))
+        Ok((Outcome::Rewrite(Bytes::from(changed)), None))
     }
 
-    fn stays(&mut self, header: &BatchHeader, record: &RecordView) -> bool {
+    fn keeps(&mut self, header: &BatchHeader, record: &RecordView) -> bool {
         if record.offset >= self.known_to {
             return true;
         }
@@ -194,32 +194,32 @@ impl Filter {
         is_copied
     }
 
-    fn judge_marker(
+    fn classify_marker(
         &mut self,
         header: &BatchHeader,
         batch: &Bytes,
-    ) -> Result<(Fate, Option<AbortedTxn>), RecordsError> {
+    ) -> Result<(Outcome, Option<AbortedTxn>), RecordsError> {
         let Some(control) = read_control(batch) else {
             // Kafka's compaction leaves empty control batches.
-            return Ok((Fate::Goes, None));
+            return Ok((Outcome::Remove, None));
         };
         match self.txns.pass_marker(header, &control) {
-            Marker::Needed => return Ok((Fate::Stays, None)),
-            Marker::Aborts(txn) => return Ok((Fate::Stays, Some(txn))),
+            Marker::Needed => return Ok((Outcome::Keep, None)),
+            Marker::Aborts(txn) => return Ok((Outcome::Keep, Some(txn))),
             Marker::Spent => {}
         }
         if header.delete_horizon_ms().is_none() {
             let marker: Vec<_> = records(batch, Limits::default()).collect::<Result<_, _>>()?;
             let changed = rebuild_batch(header, &marker, Some(self.horizon_ms))?;
-            return Ok((Fate::Changes(Bytes::from(changed)), None));
+            return Ok((Outcome::Rewrite(Bytes::from(changed)), None));
         }
         let is_last = matches!(
             self.last.get(&header.producer_id),
             Some(Last::Marker(epoch)) if *epoch == header.producer_epoch
         );
         match !is_last && self.removes(header) {
-            true => Ok((Fate::Goes, None)),
-            false => Ok((Fate::Stays, None)),
+            true => Ok((Outcome::Remove, None)),
+            false => Ok((Outcome::Keep, None)),
         }
     }
 }

@@ -8,17 +8,17 @@ use std::hash::{DefaultHasher, Hasher};
 use odeon_model::Offset;
 
 /// The two halves of a key's digest, and its offset plus one, which is 0 in a free slot.
-type Place = [u64; 3];
+type Slot = [u64; 3];
 
 /// The size of one slot.
-const PLACE_BYTES: u64 = size_of::<Place>() as u64;
+const SLOT_BYTES: u64 = size_of::<Slot>() as u64;
 
 /// A hash table from key digests to offsets.
 #[derive(Debug, Clone)]
 pub(super) struct Keys {
-    places: Vec<Place>,
+    slots: Vec<Slot>,
     /// The number of further keys that fit.
-    room: usize,
+    free_slots: usize,
     halves: [DefaultHasher; 2],
 }
 
@@ -28,7 +28,7 @@ impl Keys {
         let load_factor = load_factor.clamp(0.1, 0.9);
         // A table that is not full finds keys faster.
         let wanted = expected.saturating_mul(2);
-        let places = wanted.min(max_bytes / PLACE_BYTES).max(8);
+        let slots = wanted.min(max_bytes / SLOT_BYTES).max(8);
         let halves = [0, 1].map(|half| {
             let mut hasher = DefaultHasher::new();
             hasher.write(&secret);
@@ -36,8 +36,8 @@ impl Keys {
             hasher
         });
         Self {
-            places: vec![[0; 3]; usize::try_from(places).unwrap_or(usize::MAX)],
-            room: (places as f64 * load_factor) as usize,
+            slots: vec![[0; 3]; usize::try_from(slots).unwrap_or(usize::MAX)],
+            free_slots: (slots as f64 * load_factor) as usize,
             halves,
         }
     }
@@ -46,24 +46,24 @@ impl Keys {
     pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> bool {
         let [first, second] = self.digest(key);
         let at = self.find(first, second);
-        let Some(place) = self.places.get_mut(at) else {
+        let Some(slot) = self.slots.get_mut(at) else {
             return false;
         };
-        if place[2] == 0 {
-            if self.room == 0 {
+        if slot[2] == 0 {
+            if self.free_slots == 0 {
                 return false;
             }
-            self.room -= 1;
+            self.free_slots -= 1;
         }
-        *place = [first, second, offset.unsigned_abs() + 1];
+        *slot = [first, second, offset.unsigned_abs() + 1];
         true
     }
 
     /// The newest offset of a key; `None` if it was not inserted.
     pub(super) fn newest(&self, key: &[u8]) -> Option<Offset> {
         let [first, second] = self.digest(key);
-        let place = self.places.get(self.find(first, second))?;
-        Offset::try_from(place[2].checked_sub(1)?).ok()
+        let slot = self.slots.get(self.find(first, second))?;
+        Offset::try_from(slot[2].checked_sub(1)?).ok()
     }
 
     fn digest(&self, key: &[u8]) -> [u64; 2] {
@@ -75,9 +75,9 @@ impl Keys {
 
     /// Returns the key's slot, or the free slot for it. The load factor guarantees that one is free.
     fn find(&self, first: u64, second: u64) -> usize {
-        let count = self.places.len();
+        let count = self.slots.len();
         let mut at = ((u128::from(first) * count as u128) >> 64) as usize;
-        while let Some([a, b, offset]) = self.places.get(at) {
+        while let Some([a, b, offset]) = self.slots.get(at) {
             if *offset == 0 || (*a, *b) == (first, second) {
                 break;
             }
@@ -108,8 +108,8 @@ mod tests {
                 if fits {
                     model.insert(*key, offset as i64);
                 } else {
-                    let room = (max_bytes / PLACE_BYTES).max(8) * 9 / 10;
-                    prop_assert_eq!(model.len() as u64, room);
+                    let free_slots = (max_bytes / SLOT_BYTES).max(8) * 9 / 10;
+                    prop_assert_eq!(model.len() as u64, free_slots);
                     prop_assert!(!model.contains_key(key));
                 }
             }

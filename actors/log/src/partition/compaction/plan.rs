@@ -34,7 +34,7 @@ pub struct Dirt {
 
 /// Finds the cleanable part of a log that is compacted up to `first_dirty`. Records after `bound` must not be compacted
 /// yet, for example because they are not on disk or their transaction is open.
-pub(super) fn judge(
+pub(super) fn cleanable(
     closed: &[Closed],
     first_dirty: Offset,
     bound: Offset,
@@ -99,7 +99,7 @@ mod tests {
     }
 
     fn look(first_dirty: Offset, bound: Offset, config: &LogConfig) -> Dirt {
-        judge(&closed(), first_dirty, bound, NOW, config)
+        cleanable(&closed(), first_dirty, bound, NOW, config)
     }
 
     #[test]

@@ -22,7 +22,7 @@ use odeon_kernel::SharedDisk;
 use odeon_kernel::locks::lock;
 use odeon_records::BatchHeader;
 
-use super::filter::{Fate, end_mark};
+use super::filter::{Outcome, end_mark};
 use super::{Cleaning, Source};
 use crate::error::{At, LogError, Result};
 use crate::file_io::dir::DirState;
@@ -78,16 +78,16 @@ impl Target {
         &mut self,
         header: &BatchHeader,
         batch: Bytes,
-        fate: Fate,
+        outcome: Outcome,
         aborted: Option<AbortedTxn>,
     ) -> Result<()> {
         if let Some(txn) = aborted {
             self.segment.txn_index.push(txn)?;
         }
-        match fate {
-            Fate::Goes => self.gone = Some(*header),
-            Fate::Stays => self.push(batch)?,
-            Fate::Changes(changed) => self.push(changed)?,
+        match outcome {
+            Outcome::Remove => self.gone = Some(*header),
+            Outcome::Keep => self.push(batch)?,
+            Outcome::Rewrite(changed) => self.push(changed)?,
         }
         Ok(())
     }
@@ -124,7 +124,7 @@ impl Target {
 
     /// Replaces the sources durably. Returns the log's new generation and the segment's size, or `None` if the log
     /// has changed.
-    pub(super) fn take_place(mut self, cleaning: &Cleaning) -> Result<Option<(u64, u64)>> {
+    pub(super) fn swap_in(mut self, cleaning: &Cleaning) -> Result<Option<(u64, u64)>> {
         let (log, clock) = (&cleaning.log, &cleaning.clock);
         let dir = log.directory();
         // A stopping node defers the syncs that a swap depends on.
@@ -219,13 +219,13 @@ impl Target {
         let is_old = |s: &Arc<Segment>| olds.iter().any(|old| Arc::ptr_eq(old, s));
         let mut copies = lock(&shared.copies);
         copies.provenance = provenance;
-        shared.turn();
+        shared.bump_generation();
         shared.change_segments(|segments| {
             let at = segments.iter().position(&is_old).unwrap_or(0);
             segments.retain(|segment| !is_old(segment));
             segments.insert(at, self.segment.clone());
         });
-        shared.turn();
+        shared.bump_generation();
         drop(copies);
         core.unsynced.segments.retain(|segment| !is_old(segment));
         core.unsynced.sealed.retain(|segment| !is_old(segment));
@@ -240,7 +240,7 @@ impl Drop for Target {
         if !self.is_in_place
             && let Err(error) = self.segment.remove()
         {
-            self.dir.judge(&error);
+            self.dir.check_io(&error);
         }
     }
 }

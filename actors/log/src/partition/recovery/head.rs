@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::leftovers::tidy;
+use super::leftovers::resolve_leftovers;
 use crate::error::{At, Result};
 use crate::file_io::files::remove_if_there;
 use crate::format::head::{LOG_HEAD, LogHead};
@@ -36,7 +36,7 @@ pub(super) fn load_head(place: &Place, names: &mut BTreeSet<String>) -> Result<O
         place.sync_folder()?;
     }
     restore_snapshot(place, &head)?;
-    *names = tidy(place)?;
+    *names = resolve_leftovers(place)?;
     Ok(Some(head))
 }
 

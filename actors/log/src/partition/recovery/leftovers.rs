@@ -14,7 +14,7 @@ use crate::format::scan::scan;
 use crate::partition::segment::Place;
 
 /// Resolves what an interrupted deletion or compaction left; returns the names that remain.
-pub(super) fn tidy(place: &Place) -> Result<BTreeSet<String>> {
+pub(super) fn resolve_leftovers(place: &Place) -> Result<BTreeSet<String>> {
     let folder = place.folder.path();
     let list = || -> Result<BTreeSet<String>> {
         let entries = place.disk.read_dir(&folder).at("listing", &folder)?;

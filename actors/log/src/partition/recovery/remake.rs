@@ -2,7 +2,7 @@
 
 use odeon_model::Offset;
 
-use super::leftovers::tidy;
+use super::leftovers::resolve_leftovers;
 use super::{load_epochs, open_segments, rebuild_producers};
 use crate::error::{At, Result};
 use crate::format::checkpoint::LEADER_EPOCHS;
@@ -16,7 +16,7 @@ pub(crate) fn remake(
     interval: u32,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Offset> {
-    let names = tidy(place)?;
+    let names = resolve_leftovers(place)?;
     let mut end = 0;
     let mut epochs = load_epochs(place)?;
     let segments = open_segments(place, &names)?;

@@ -21,7 +21,7 @@ pub(super) fn offsets(
     base: Offset,
     visit: &mut dyn FnMut(Dumped),
 ) -> Result<()> {
-    let (segment, segment_path) = beside(disk, path, INDEX)?;
+    let (segment, segment_path) = segment_of(disk, path, INDEX)?;
     let mut last: Option<OffsetEntry> = None;
     for entry in entries::<OffsetEntry>(disk, path, visit)? {
         let offset = base + i64::from(entry.relative_offset);
@@ -57,7 +57,7 @@ pub(super) fn times(
     base: Offset,
     visit: &mut dyn FnMut(Dumped),
 ) -> Result<()> {
-    let (segment, segment_path) = beside(disk, path, TIME_INDEX)?;
+    let (segment, segment_path) = segment_of(disk, path, TIME_INDEX)?;
     let end = segment.len().at("reading the size of", &segment_path)?;
     let mut walk = HeaderWalk::new(&*segment, segment_path, 0, end);
     let (mut newest, mut seen) = (-1, base - 1);
@@ -92,7 +92,7 @@ pub(super) fn times(
 }
 
 pub(super) fn aborted(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dumped)) -> Result<()> {
-    let (segment, segment_path) = beside(disk, path, TXN_INDEX)?;
+    let (segment, segment_path) = segment_of(disk, path, TXN_INDEX)?;
     let end = segment.len().at("reading the size of", &segment_path)?;
     let mut walk = HeaderWalk::new(&*segment, segment_path, 0, end);
     let mut last = -1;
@@ -130,7 +130,11 @@ pub(super) fn aborted(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dump
 }
 
 /// The segment that an index belongs to.
-fn beside(disk: &SharedDisk, index: &Path, suffix: &str) -> Result<(Arc<dyn DiskFile>, PathBuf)> {
+fn segment_of(
+    disk: &SharedDisk,
+    index: &Path,
+    suffix: &str,
+) -> Result<(Arc<dyn DiskFile>, PathBuf)> {
     let name = index.file_name().unwrap_or_default().to_string_lossy();
     let path = index.with_file_name(name.replacen(suffix, LOG, 1));
     if !disk.exists(&path) {

@@ -52,7 +52,7 @@ pub(in crate::cluster) async fn dial(
         Err(_) => return Outcome::Failed,
     };
     connected();
-    let shaken = shake(inner, stream, address, purpose);
+    let shaken = run_handshake(inner, stream, address, purpose);
     let (answered, stream) = match timeout(clock, limit, shaken).await {
         Ok(Ok(answered)) => answered,
         Ok(Err(error)) => {
@@ -122,7 +122,7 @@ pub(in crate::cluster) async fn identify(
     let probe = async {
         let connected = connect(address).await;
         let stream = connected.map_err(|error| IdentifyError::Unreachable(error.to_string()))?;
-        match shake(inner, stream, address, Purpose::Probe).await {
+        match run_handshake(inner, stream, address, Purpose::Probe).await {
             Ok((answered, _)) => Ok(answered.peer),
             Err(HandshakeError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 Err(IdentifyError::Incompatible(error.to_string()))
@@ -145,7 +145,7 @@ pub(in crate::cluster) async fn identify(
 }
 
 /// Secures a new connection to `address`, and runs the handshake on it.
-async fn shake(
+async fn run_handshake(
     inner: &Inner,
     stream: TcpStream,
     address: &str,

@@ -68,12 +68,12 @@ pub(super) enum Action {
     Close(u64),
     /// Rejects an incoming connection.
     Refuse(u64),
-    Tell(LinkEvent),
+    Publish(LinkEvent),
 }
 
 /// An incarnation of the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Life {
+struct KnownIncarnation {
     incarnation: Incarnation,
     /// The address at which it has responded. A refused connection there proves that it has exited.
     seen_at: Option<String>,
@@ -100,7 +100,7 @@ pub(super) struct PeerState {
     me: NodeId,
     peer: NodeId,
     address: Option<String>,
-    life: Option<Life>,
+    life: Option<KnownIncarnation>,
     dial: Option<Dial>,
     attempts: u64,
     failures: u32,
@@ -213,13 +213,14 @@ impl PeerState {
                 self.seen_at(life, dial.address);
             }
             Dialled::Refused => {
-                let proof = |life: &&mut Life| !life.dead && life.seen_at == Some(dial.address);
+                let proof =
+                    |life: &&mut KnownIncarnation| !life.dead && life.seen_at == Some(dial.address);
                 if self.link.is_none()
                     && dial.purpose == Purpose::Link
                     && let Some(life) = self.life.as_mut().filter(proof)
                 {
                     life.dead = true;
-                    out.push(Action::Tell(LinkEvent::Dead(self.peer, life.incarnation)));
+                    out.push(Action::Publish(LinkEvent::Dead(self.peer, life.incarnation)));
                 }
             }
             Dialled::Failed => {}
@@ -242,7 +243,7 @@ impl PeerState {
     }
 
     fn offered(&mut self, number: u64, life: Incarnation, out: &mut Vec<Action>) {
-        let is_other = |known: &Life| known.incarnation != life;
+        let is_other = |known: &KnownIncarnation| known.incarnation != life;
         if self.is_up() && self.life.as_ref().is_some_and(is_other) {
             // Either two processes have the same node id, or the earlier incarnation's link is about to end.
             out.push(Action::Refuse(number));
@@ -271,7 +272,8 @@ impl PeerState {
         match &mut self.life {
             Some(known) if known.incarnation == life => known.dead = false,
             _ => {
-                self.life = Some(Life { incarnation: life, seen_at: None, dead: false });
+                self.life =
+                    Some(KnownIncarnation { incarnation: life, seen_at: None, dead: false });
             }
         }
         if let Some(earlier) = self.waiting.replace(number) {
@@ -287,7 +289,7 @@ impl PeerState {
         let (incarnation, dead) = (earlier.incarnation, earlier.dead);
         self.drop_link(out);
         if !dead {
-            out.push(Action::Tell(LinkEvent::Dead(self.peer, incarnation)));
+            out.push(Action::Publish(LinkEvent::Dead(self.peer, incarnation)));
         }
         if let Some(earlier) = &mut self.life {
             earlier.dead = true;
@@ -299,7 +301,7 @@ impl PeerState {
             self.leaving.insert(link.number);
             out.push(Action::Close(link.number));
             if let Some(life) = self.life.as_ref().filter(|_| link.up) {
-                out.push(Action::Tell(LinkEvent::Down(self.peer, life.incarnation)));
+                out.push(Action::Publish(LinkEvent::Down(self.peer, life.incarnation)));
             }
         }
     }
@@ -346,7 +348,7 @@ impl PeerState {
         {
             link.up = true;
             self.failures = 0;
-            out.push(Action::Tell(LinkEvent::Up(self.peer, life.incarnation)));
+            out.push(Action::Publish(LinkEvent::Up(self.peer, life.incarnation)));
             self.reach(out);
         }
     }

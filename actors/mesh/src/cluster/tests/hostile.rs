@@ -30,7 +30,7 @@ async fn ping(from: &Proxy, to: i32) -> Result<Bytes, MeshError> {
 }
 
 /// Runs the handshake with the test acting as a node.
-async fn shake(
+async fn run_handshake(
     with: &Proxy,
     secret: &str,
     hello: &Hello,
@@ -49,7 +49,7 @@ fn hello(node: i32, cluster: &str, purpose: Purpose) -> Hello {
 async fn a_node_with_another_secret_is_refused() {
     let (one, two) = pair("another-secret-of-16").await;
     let hello = hello(9, "", Purpose::Link);
-    let (_, answered) = shake(&one, "another-secret-of-16", &hello).await;
+    let (_, answered) = run_handshake(&one, "another-secret-of-16", &hello).await;
     let refused = answered.expect_err("the secret is wrong");
     assert!(matches!(refused, HandshakeError::RefusedByStranger(_)), "{refused:?}");
     // Both have dialled, and neither received a valid proof.
@@ -60,15 +60,15 @@ async fn a_node_with_another_secret_is_refused() {
 #[tokio::test]
 async fn a_node_of_another_cluster_and_one_with_an_id_in_use_are_refused() {
     let one = Proxy::start(1, 11, AT_ANY_PORT, SECRET).await;
-    let (_, answered) = shake(&one, SECRET, &hello(1, "", Purpose::Link)).await;
+    let (_, answered) = run_handshake(&one, SECRET, &hello(1, "", Purpose::Link)).await;
     let refused = answered.unwrap().refused.expect("it is not the node's own life");
     assert!(refused.contains("node id 1 is already used"), "{refused}");
     one.set_cluster("ours").await;
-    let (_, answered) = shake(&one, SECRET, &hello(9, "theirs", Purpose::Link)).await;
+    let (_, answered) = run_handshake(&one, SECRET, &hello(9, "theirs", Purpose::Link)).await;
     let refused = answered.unwrap().refused.expect("it is another cluster's");
     assert!(refused.contains("belongs to cluster ours"), "{refused}");
     for known in ["ours", ""] {
-        let (_, answered) = shake(&one, SECRET, &hello(9, known, Purpose::Probe)).await;
+        let (_, answered) = run_handshake(&one, SECRET, &hello(9, known, Purpose::Probe)).await;
         let answered = answered.unwrap();
         assert_eq!(answered.refused.as_deref(), Some("the connection was only a probe"));
         assert_eq!((answered.peer.node, answered.peer.incarnation), (1, 11));
@@ -130,7 +130,7 @@ async fn a_frame_beyond_the_limit_ends_its_own_link_only() {
     two.linked(1, 11).await;
     let mut events = one.links();
     assert_eq!(events.recv().await, Some(LinkEvent::Up(2, 22)));
-    let (mut stream, answered) = shake(&one, SECRET, &hello(9, "", Purpose::Link)).await;
+    let (mut stream, answered) = run_handshake(&one, SECRET, &hello(9, "", Purpose::Link)).await;
     assert_eq!(answered.unwrap().refused, None);
     stream.write_all(&u64::MAX.to_be_bytes()).await.unwrap();
     let mut rest = Vec::new();

@@ -13,7 +13,7 @@ use crate::partition::shared::{Core, Shared, Unsynced};
 use crate::partition::writer::{LogWriter, Origin};
 
 /// Whether the copy is a prefix of the log.
-pub(super) fn is_beginning_of(copy: &Log, log: &Log) -> bool {
+pub(super) fn is_prefix_of(copy: &Log, log: &Log) -> bool {
     let (copied, view) = (copy.view().log_end(), log.view());
     if copied < view.local_start() || copied > view.log_end() {
         return false;
@@ -83,7 +83,7 @@ pub(super) fn copy(
 }
 
 /// Discards the staged batches and the unfinished sync of a failed step.
-pub(super) fn begin_anew(writer: &mut LogWriter) {
+pub(super) fn reset_writer(writer: &mut LogWriter) {
     let held = writer.lease();
     let newer = Lease { incarnation: held.incarnation + 1, ..held };
     // If the copy is closed, the next step fails too.
@@ -107,14 +107,14 @@ impl Shared {
         let _writing = lock(&self.head.writing);
         let (adopted, mut copies) = (other.shared.copies(), lock(&self.copies));
         (copies.provenance, copies.is_saved) = (adopted.provenance, false);
-        self.turn();
+        self.bump_generation();
         *write(&self.segments) = other.shared.segments();
         *write(&self.home) = read(&other.shared.home).clone();
         *lock(&self.head.owner) = *lock(&other.shared.head.owner);
         self.head.anchors.is_unsaved.store(true, Ordering::Release);
         let head_end = other.view().head_end.load(Ordering::Acquire);
         self.view.head_end.store(head_end, Ordering::Release);
-        self.turn();
+        self.bump_generation();
         drop(copies);
         core.reserve = std::mem::take(&mut theirs.reserve);
         core.last_snapshot = theirs.last_snapshot;

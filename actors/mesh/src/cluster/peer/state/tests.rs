@@ -23,18 +23,18 @@ fn up(peer: NodeId) -> PeerState {
     let mut state = told(peer);
     let linked = Event::Dialled(1, Dialled::Linked(7, 70));
     assert_eq!(state.on(linked), [Action::Admit(70)]);
-    assert_eq!(state.on(Event::Ready(70)), [Action::Tell(LinkEvent::Up(peer, 7))]);
+    assert_eq!(state.on(Event::Ready(70)), [Action::Publish(LinkEvent::Up(peer, 7))]);
     state
 }
 
 #[test]
 fn a_refusal_where_the_node_has_answered_proves_its_death_once() {
     let mut state = up(3);
-    let lost = [Action::Close(70), Action::Tell(LinkEvent::Down(3, 7)), dial(2, Purpose::Link)];
+    let lost = [Action::Close(70), Action::Publish(LinkEvent::Down(3, 7)), dial(2, Purpose::Link)];
     assert_eq!(state.on(Event::Broken(70)), lost);
     assert_eq!(state.on(Event::Gone(70)), []);
     let refused = |attempt| Event::Dialled(attempt, Dialled::Refused);
-    let dead = [Action::Tell(LinkEvent::Dead(3, 7)), later(2, 0)];
+    let dead = [Action::Publish(LinkEvent::Dead(3, 7)), later(2, 0)];
     assert_eq!(state.on(refused(2)), dead);
     assert_eq!(state.on(Event::Due(2)), [dial(3, Purpose::Link)]);
     assert_eq!(state.on(refused(3)), [later(3, 1)]);
@@ -44,7 +44,7 @@ fn a_refusal_where_the_node_has_answered_proves_its_death_once() {
 fn a_refusal_where_the_node_was_never_seen_proves_nothing() {
     let mut state = PeerState::new(2, 3);
     assert_eq!(state.on(Event::Offered(70, 7)), [Action::Admit(70)]);
-    assert_eq!(state.on(Event::Ready(70)), [Action::Tell(LinkEvent::Up(3, 7))]);
+    assert_eq!(state.on(Event::Ready(70)), [Action::Publish(LinkEvent::Up(3, 7))]);
     assert_eq!(state.on(Event::Learned(HERE.into())), [dial(1, Purpose::Probe)]);
     // Not even while the link is there.
     assert_eq!(state.on(Event::Dialled(1, Dialled::Refused)), [later(1, 0)]);
@@ -57,13 +57,13 @@ fn a_refusal_where_the_node_was_never_seen_proves_nothing() {
 fn whoever_was_dialled_probes_the_address_and_can_then_prove_a_death() {
     let mut state = told(1);
     assert_eq!(state.on(Event::Offered(70, 7)), [Action::Abort, Action::Admit(70)]);
-    let up = [Action::Tell(LinkEvent::Up(1, 7)), dial(2, Purpose::Probe)];
+    let up = [Action::Publish(LinkEvent::Up(1, 7)), dial(2, Purpose::Probe)];
     assert_eq!(state.on(Event::Ready(70)), up);
     state.on(Event::Dialled(2, Dialled::Declined(7)));
     assert!(state.is_seen());
     state.on(Event::Broken(70));
     let refused = state.on(Event::Dialled(3, Dialled::Refused));
-    assert_eq!(refused, [Action::Tell(LinkEvent::Dead(1, 7)), later(3, 1)]);
+    assert_eq!(refused, [Action::Publish(LinkEvent::Dead(1, 7)), later(3, 1)]);
 }
 
 #[test]
@@ -72,15 +72,15 @@ fn another_life_that_answers_or_dials_proves_the_death_of_the_earlier() {
     answers.on(Event::Broken(70));
     answers.on(Event::Gone(70));
     let linked = answers.on(Event::Dialled(2, Dialled::Linked(8, 80)));
-    assert_eq!(linked, [Action::Tell(LinkEvent::Dead(3, 7)), Action::Admit(80)]);
+    assert_eq!(linked, [Action::Publish(LinkEvent::Dead(3, 7)), Action::Admit(80)]);
 
     let mut dials = up(3);
     dials.on(Event::Broken(70));
     dials.on(Event::Gone(70));
-    let taken = [Action::Abort, Action::Tell(LinkEvent::Dead(3, 7)), Action::Admit(80)];
+    let taken = [Action::Abort, Action::Publish(LinkEvent::Dead(3, 7)), Action::Admit(80)];
     assert_eq!(dials.on(Event::Offered(80, 8)), taken);
     let up = dials.on(Event::Ready(80));
-    assert_eq!(up.first(), Some(&Action::Tell(LinkEvent::Up(3, 8))));
+    assert_eq!(up.first(), Some(&Action::Publish(LinkEvent::Up(3, 8))));
 }
 
 #[test]
@@ -120,11 +120,11 @@ fn a_dial_that_reaches_nobody_does_not_keep_the_other_from_dialling() {
 #[test]
 fn a_connection_of_the_same_life_replaces_a_link_that_its_other_end_has_lost() {
     let mut state = up(3);
-    let replaced = [Action::Close(70), Action::Tell(LinkEvent::Down(3, 7))];
+    let replaced = [Action::Close(70), Action::Publish(LinkEvent::Down(3, 7))];
     assert_eq!(state.on(Event::Offered(71, 7)), replaced);
     assert_eq!(state.on(Event::Gone(70)), [Action::Admit(71)]);
     let up = state.on(Event::Ready(71));
-    assert_eq!(up.first(), Some(&Action::Tell(LinkEvent::Up(3, 7))));
+    assert_eq!(up.first(), Some(&Action::Publish(LinkEvent::Up(3, 7))));
 }
 
 #[test]
@@ -156,5 +156,5 @@ fn a_life_taken_for_dead_may_come_back() {
     state.on(Event::Dialled(2, Dialled::Refused));
     assert_eq!(state.on(Event::Offered(72, 7)), [Action::Admit(72)]);
     let up = state.on(Event::Ready(72));
-    assert_eq!(up.first(), Some(&Action::Tell(LinkEvent::Up(3, 7))));
+    assert_eq!(up.first(), Some(&Action::Publish(LinkEvent::Up(3, 7))));
 }
