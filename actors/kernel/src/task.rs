@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_in_another_thread_goes_on_in_the_caller() {
+    fn a_panic_in_another_thread_propagates_to_the_caller() {
         let caller = std::thread::current().id();
         let both = std::sync::Barrier::new(2);
         let work = |()| {

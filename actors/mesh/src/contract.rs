@@ -47,18 +47,18 @@ macro_rules! mesh_contract {
             absent_nodes_and_services_are_told_apart,
             a_refusal_reaches_the_caller_with_its_reason,
             a_panicking_handler_fails_only_its_own_call,
-            a_silent_handler_costs_the_caller_its_deadline,
+            a_call_to_an_unresponsive_handler_fails_at_its_deadline,
             a_later_handler_replaces_an_earlier_one,
             a_handler_may_call_back,
             nothing_is_sent_before_the_first_poll,
             a_cut_link_fails_calls_and_a_healed_one_carries_them,
-            calls_under_way_end_when_the_peer_crashes,
+            calls_in_flight_end_when_the_peer_crashes,
             a_restarted_node_is_another_incarnation_without_services,
             messages_beyond_the_limit_are_refused_and_harm_nothing,
-            many_calls_at_once_each_get_their_own_reply,
+            concurrent_calls_each_get_their_own_reply,
             bulk_and_small_calls_share_a_link,
             forgotten_calls_leave_no_trace,
-            a_life_that_ended_is_told_apart_from_a_lost_link,
+            a_process_exit_is_distinguished_from_a_lost_link,
         );
     };
     ($testbed:expr; $($name:ident),* $(,)?) => {
@@ -142,7 +142,7 @@ pub(crate) async fn a_panicking_handler_fails_only_its_own_call(bed: &dyn Testbe
 }
 
 /// A call to a handler that never replies fails at its deadline.
-pub(crate) async fn a_silent_handler_costs_the_caller_its_deadline(bed: &dyn Testbed) {
+pub(crate) async fn a_call_to_an_unresponsive_handler_fails_at_its_deadline(bed: &dyn Testbed) {
     bed.mesh(2).register("never", handler(|_, _| std::future::pending()));
     echo(&*bed.mesh(2));
     let before = bed.clock().monotonic();
@@ -210,7 +210,7 @@ pub(crate) async fn a_cut_link_fails_calls_and_a_healed_one_carries_them(bed: &d
 }
 
 /// Calls in flight fail when the peer crashes.
-pub(crate) async fn calls_under_way_end_when_the_peer_crashes(bed: &dyn Testbed) {
+pub(crate) async fn calls_in_flight_end_when_the_peer_crashes(bed: &dyn Testbed) {
     let arrived = Arc::new(Notify::new());
     let bell = Arc::clone(&arrived);
     bed.mesh(2).register(
@@ -271,7 +271,7 @@ pub(crate) async fn messages_beyond_the_limit_are_refused_and_harm_nothing(bed: 
 }
 
 /// Each of many concurrent calls gets its own reply.
-pub(crate) async fn many_calls_at_once_each_get_their_own_reply(bed: &dyn Testbed) {
+pub(crate) async fn concurrent_calls_each_get_their_own_reply(bed: &dyn Testbed) {
     (1..=3).for_each(|node| echo(&*bed.mesh(node)));
     let mut calls = Vec::new();
     for number in 0..600u32 {
@@ -315,7 +315,7 @@ pub(crate) async fn forgotten_calls_leave_no_trace(bed: &dyn Testbed) {
 }
 
 /// A crash is reported as `Dead`, and a network partition at most as `Down`.
-pub(crate) async fn a_life_that_ended_is_told_apart_from_a_lost_link(bed: &dyn Testbed) {
+pub(crate) async fn a_process_exit_is_distinguished_from_a_lost_link(bed: &dyn Testbed) {
     let (two, three) = (bed.mesh(2).incarnation(), bed.mesh(3).incarnation());
     let mut events = bed.mesh(1).links();
     let clock = bed.clock();

@@ -49,7 +49,7 @@ fn a_small_request_does_not_overtake_a_large_one() {
 }
 
 #[test]
-fn who_gives_up_gives_everything_back() {
+fn a_cancelled_request_releases_its_bytes() {
     let node = ByteBudget::new(10);
     let connection = node.child(8);
     let held = node.try_acquire(9).unwrap();

@@ -8,7 +8,7 @@ async fn is_woken(waiter: &mut Waiter) -> bool {
 }
 
 #[tokio::test]
-async fn any_of_several_signals_wakes_the_waiter_and_rings_coalesce() {
+async fn any_of_several_signals_wakes_the_waiter_and_notifications_coalesce() {
     let signals = [Signal::new(), Signal::new(), Signal::new()];
     let mut waiter = Waiter::with_capacity(3);
     signals.iter().for_each(|signal| waiter.register(signal));
@@ -61,7 +61,7 @@ async fn dropping_a_waiter_leaves_its_signals_and_slots_are_reused() {
 }
 
 #[tokio::test]
-async fn a_cancelled_wait_does_not_swallow_a_ring() {
+async fn a_cancelled_wait_loses_no_notification() {
     let signal = Signal::new();
     let mut waiter = Waiter::new();
     waiter.register(&signal);

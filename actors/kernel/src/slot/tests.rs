@@ -53,7 +53,7 @@ fn slot() -> (Slot<Ask>, TaskGuard<()>) {
 const SHORT: Duration = Duration::from_millis(20);
 
 #[tokio::test]
-async fn a_slot_reaches_whoever_is_alive() {
+async fn a_slot_reaches_the_current_incarnation() {
     let (slot, _time) = slot();
     assert_eq!(slot.call(|reply| Ask::Echo(1, reply), SHORT).await, Err(SlotError::Unavailable));
     let first = echo().await;

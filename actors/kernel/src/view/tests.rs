@@ -40,7 +40,7 @@ async fn an_ended_publisher_closes_its_view_but_leaves_the_last_value() {
 }
 
 #[tokio::test]
-async fn one_waiter_hears_publications_and_the_end_of_several_views() {
+async fn one_waiter_is_notified_of_publications_and_the_end_of_several_views() {
     let (a, b) = (View::new(1), View::new(1));
     let (watch_a, watch_b) = (a.watch(), b.watch());
     let mut waiter = Waiter::new();

@@ -23,7 +23,7 @@ async fn a_change_is_seen_once_and_the_last_one_also_after_the_sender_is_gone() 
 }
 
 #[tokio::test]
-async fn a_modification_that_is_none_wakes_nobody() {
+async fn an_unmodified_value_wakes_no_receiver() {
     let (sender, receiver) = channel(1);
     assert!(!sender.send_if_modified(|_| false));
     assert_eq!(receiver.has_changed(), Ok(false));
@@ -34,7 +34,7 @@ async fn a_modification_that_is_none_wakes_nobody() {
 }
 
 #[tokio::test]
-async fn who_waits_is_woken_in_the_order_of_waiting() {
+async fn receivers_are_woken_in_the_order_of_waiting() {
     for _ in 0..20 {
         let (sender, receiver) = channel(0);
         let order = Arc::new(Mutex::new(Vec::new()));
@@ -57,7 +57,7 @@ async fn who_waits_is_woken_in_the_order_of_waiting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn nobody_misses_the_last_change() {
+async fn no_receiver_misses_the_last_change() {
     for _ in 0..200 {
         let (sender, receiver) = channel(0);
         let tasks: Vec<_> = (0..4)

@@ -89,7 +89,7 @@ mod tests {
     const MB: u64 = 1 << 20;
 
     #[test]
-    fn records_leave_room_on_a_disk_that_others_fill_too() {
+    fn records_never_use_the_headroom() {
         let headroom = Headroom::default();
         let mut free = 200 * MB;
         let mut taken = 0;
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_disk_is_seldom_asked() {
+    fn free_space_is_not_queried_for_every_write() {
         let headroom = Headroom::default();
         let mut asked = 0;
         for _ in 0..64 {

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_texts_are_refused() {
+    fn corrupt_checkpoints_are_rejected() {
         for bad in ["x", "0\n1\n", "0\n1\na 0\n", "0\n1\na 0 -1\n", "0\n1\na 0 1 2\n", "1\n0\n"] {
             assert_eq!(parse_offsets(bad), Err(Malformed), "{bad:?}");
         }

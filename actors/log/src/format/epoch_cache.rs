@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_are_cut() {
+    fn both_ends_can_be_truncated() {
         let mut cut = cache(&[(1, 0), (2, 10), (3, 20)]);
         assert!(cut.truncate_end(20));
         assert!(cut.truncate_start(12));

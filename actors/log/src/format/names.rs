@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_topics_deleted_folder_still_fits_a_file_name() {
+    fn a_long_topics_deleted_directory_still_fits_a_file_name() {
         let partition = TopicPartition::new("t".repeat(249), 12345);
         let name = retired_dir_name(&partition, [0xab; 16], DELETE_DIR);
         assert_eq!(name.len(), 255);

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_refused() {
+    fn a_corrupt_snapshot_is_rejected() {
         let mut states = ProducerStates::default();
         states.entry_mut(1).push(0, BatchMeta::default());
         let file = encode(&states);

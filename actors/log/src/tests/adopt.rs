@@ -76,7 +76,7 @@ fn check_taken(log: &Log, end: i64) {
 }
 
 #[test]
-fn a_cleanly_closed_partition_is_copied_and_goes_on() {
+fn a_cleanly_closed_partition_is_copied_and_accepts_appends() {
     let mut source = written();
     assert_eq!(source.manager().shutdown(-1), 1);
     source.manager = None;
@@ -103,7 +103,7 @@ fn a_cleanly_closed_partition_is_copied_and_goes_on() {
 }
 
 #[test]
-fn a_killed_writers_unfinished_end_is_dropped_and_indexes_are_made_anew() {
+fn a_killed_writers_torn_tail_is_dropped_and_indexes_are_rebuilt() {
     let mut source = written();
     source.manager = None;
     let last = source.files(".log").pop().unwrap();
@@ -132,7 +132,7 @@ fn check_taken_without_start(log: &Log) {
 }
 
 #[test]
-fn a_taken_log_says_which_transactions_were_aborted() {
+fn an_imported_log_reports_its_aborted_transactions() {
     let mut source = Bed::new();
     let (log, aborted) = with_aborted(&source);
     drop(log);
@@ -148,7 +148,7 @@ fn a_taken_log_says_which_transactions_were_aborted() {
 }
 
 #[test]
-fn damage_is_refused_and_nothing_is_taken() {
+fn a_corrupt_source_is_rejected_and_nothing_is_imported() {
     let mut source = written();
     assert_eq!(source.manager().shutdown(-1), 1);
     source.manager = None;

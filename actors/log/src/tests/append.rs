@@ -131,7 +131,7 @@ fn a_fenced_writer_cannot_append() {
 }
 
 #[test]
-fn a_retry_is_answered_with_the_original_offset() {
+fn a_retry_returns_the_original_offset() {
     let bed = Bed::new();
     let log = bed.create(LogConfig::default());
     let mut writer = log.take_lease(lease(0)).unwrap();
@@ -154,7 +154,7 @@ fn a_retry_is_answered_with_the_original_offset() {
 }
 
 #[test]
-fn five_batches_are_recognised_after_a_clean_stop_and_after_a_crash_behind_a_roll() {
+fn five_batches_are_recognised_after_a_clean_stop_or_a_roll_and_a_crash() {
     let mut bed = Bed::new();
     let log = bed.create(small_segments());
     let mut writer = log.take_lease(lease(0)).unwrap();

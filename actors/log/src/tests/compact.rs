@@ -145,7 +145,7 @@ fn has_tombstone_after(bed: &Bed, writer: &mut LogWriter, records: &[Pair]) -> b
 }
 
 #[test]
-fn a_tombstone_goes_with_a_later_cleaning_when_its_time_is_over() {
+fn a_later_pass_removes_an_expired_tombstone() {
     let bed = Bed::new();
     let log = bed.create(eager());
     let mut writer = log.take_lease(lease(0)).unwrap();
@@ -163,7 +163,7 @@ fn a_tombstone_goes_with_a_later_cleaning_when_its_time_is_over() {
 }
 
 #[test]
-fn a_log_is_not_taken_for_as_clean_as_the_last_one_of_its_name() {
+fn a_recreated_log_does_not_inherit_the_cleaner_checkpoint() {
     let bed = Bed::new();
     let log = bed.create(eager());
     let mut writer = log.take_lease(lease(0)).unwrap();
@@ -187,7 +187,7 @@ fn a_log_is_not_taken_for_as_clean_as_the_last_one_of_its_name() {
 }
 
 #[test]
-fn aborted_records_go_at_once_and_markers_when_nothing_is_left_of_their_transaction() {
+fn aborted_records_are_removed_immediately_and_markers_after_their_records() {
     let bed = Bed::new();
     let log = bed.create(eager());
     let mut writer = log.take_lease(lease(0)).unwrap();
@@ -249,7 +249,7 @@ fn a_segment_that_loses_nothing_is_not_written_again() {
 }
 
 #[test]
-fn a_few_keys_that_change_for_ever_take_no_more_room() {
+fn repeated_updates_of_a_few_keys_use_bounded_space() {
     let bed = Bed::new();
     let log = bed.create(eager());
     let mut writer = log.take_lease(lease(0)).unwrap();
@@ -272,7 +272,7 @@ fn a_few_keys_that_change_for_ever_take_no_more_room() {
 }
 
 #[test]
-fn what_the_table_of_keys_cannot_hold_is_left_to_the_next_cleaning() {
+fn keys_that_exceed_the_table_are_left_to_the_next_pass() {
     let bed = Bed::new();
     let log = bed.create(eager());
     let mut writer = log.take_lease(lease(0)).unwrap();

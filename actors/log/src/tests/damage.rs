@@ -73,7 +73,7 @@ fn check_recovery(bed: &mut Bed, what: &str) {
 }
 
 #[test]
-fn a_torn_tail_is_cut_wherever_it_was_torn() {
+fn a_torn_tail_is_truncated_wherever_it_was_torn() {
     let (mut bed, path, size) = bed_with_a_tail();
     let files = save(&bed.folder());
     let whole = files[&path].clone();
@@ -129,7 +129,7 @@ fn an_untorn_tail_is_kept() {
 }
 
 #[test]
-fn segments_behind_a_torn_one_go() {
+fn segments_after_a_torn_one_are_removed() {
     let bed = &mut Bed::new();
     let log = bed.create(LogConfig::default());
     let mut writer = log.take_lease(lease(1)).unwrap();
@@ -191,7 +191,7 @@ fn a_batch_with_a_damaged_offset_is_not_served() {
 }
 
 #[test]
-fn indexes_are_made_anew() {
+fn indexes_are_rebuilt() {
     let config = LogConfig { index_interval_bytes: 50, ..LogConfig::default() };
     for damage in 0..4 {
         for clean in [true, false] {
@@ -237,7 +237,7 @@ fn indexes_are_made_anew() {
 }
 
 #[test]
-fn damage_below_the_recovery_point_is_not_cut_but_named() {
+fn corruption_below_the_recovery_point_is_reported_and_not_truncated() {
     let (mut bed, ..) = bed_with_a_tail();
     let first = bed.folder().join(&bed.files(".log")[0]);
     let mut bytes = read_file(&first);

@@ -151,7 +151,7 @@ fn partitions_spread_over_the_directories_and_come_back() {
 }
 
 #[test]
-fn a_deleted_log_is_closed_at_once_and_gone_later() {
+fn a_deleted_log_is_closed_immediately_and_removed_later() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
     let log = manager.create(&topic(0), TOPIC_ID, LogConfig::default()).unwrap();
@@ -184,7 +184,7 @@ fn a_deleted_log_is_closed_at_once_and_gone_later() {
 }
 
 #[test]
-fn a_log_that_nobody_writes_to_is_a_folder_with_its_topics_id() {
+fn an_unwritten_log_is_a_directory_with_its_topic_id() {
     let dirs = Dirs::new();
     for epoch in 0..2 {
         let manager = dirs.open(&["a"], 1, "c").unwrap();
@@ -266,7 +266,7 @@ fn a_failing_directory_goes_offline_alone() {
 }
 
 #[test]
-fn a_full_disk_takes_back_the_write_and_goes_on_later() {
+fn a_write_to_a_full_disk_is_rolled_back_and_succeeds_later() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
     let log = manager.create(&topic(0), TOPIC_ID, LogConfig::default()).unwrap();
@@ -302,7 +302,7 @@ fn a_full_disk_takes_back_the_write_and_goes_on_later() {
 }
 
 #[test]
-fn a_segment_that_could_not_be_made_is_none_after_a_restart() {
+fn a_segment_whose_creation_failed_is_absent_after_a_restart() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
     let log = manager.create(&topic(0), TOPIC_ID, LogConfig::default()).unwrap();
@@ -327,7 +327,7 @@ fn a_segment_that_could_not_be_made_is_none_after_a_restart() {
 }
 
 #[test]
-fn a_log_is_cut_on_a_full_disk_and_what_belongs_to_it_is_saved_later() {
+fn a_log_is_truncated_on_a_full_disk_and_checkpointed_later() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
     let log = manager.create(&topic(0), TOPIC_ID, LogConfig::default()).unwrap();
@@ -428,7 +428,7 @@ fn a_log_behind_a_link_is_loaded_like_any_other() {
 }
 
 #[test]
-fn a_partition_is_made_anew_after_its_directory_failed_and_found_when_that_is_back() {
+fn a_partition_is_recreated_after_its_directory_failed_and_found_when_that_returns() {
     let dirs = Dirs::new();
     let (old, new) = (Uuid([1; 16]), Uuid([2; 16]));
     let manager = dirs.open(&["a", "b"], 1, "c").unwrap();

@@ -46,7 +46,7 @@ fn written() -> Bed {
 }
 
 #[test]
-fn a_sound_folder_is_shown_whole_and_without_a_fault() {
+fn an_intact_directory_is_dumped_completely_without_faults() {
     let bed = written();
     let all = dumped(&bed.folder());
     let count = |is: fn(&Dumped) -> bool| all.iter().filter(|one| is(one)).count();

@@ -131,7 +131,7 @@ fn a_log_moves_under_its_writer_and_its_readers() {
 }
 
 #[test]
-fn what_is_staged_holds_a_move_up_and_a_sync_under_way_publishes_what_the_move_synced() {
+fn staged_batches_block_a_move_and_a_sync_in_flight_publishes_what_the_move_synced() {
     let (two, log, mut writer) = Two::filled();
     two.begin();
     writer.stage(idempotent(0, RECORDS as i32, 2), Origin::Client).unwrap();
@@ -146,7 +146,7 @@ fn what_is_staged_holds_a_move_up_and_a_sync_under_way_publishes_what_the_move_s
 }
 
 #[test]
-fn a_copy_begins_anew_when_the_log_was_cut_or_its_head_went() {
+fn a_copy_restarts_after_a_truncation_at_either_end_of_the_log() {
     let (two, log, mut writer) = Two::filled();
     two.begin();
     for _ in 0..4 {
@@ -191,7 +191,7 @@ fn a_move_ends_with_its_log_and_when_it_goes_back() {
 }
 
 #[test]
-fn a_power_cut_at_any_operation_of_a_move_loses_nothing_and_the_move_goes_on() {
+fn power_loss_during_a_move_loses_nothing_and_the_move_resumes() {
     let (two, log, writer) = Two::filled();
     let states: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
     let (kept, disk) = (states.clone(), two.disk.clone());
@@ -236,7 +236,7 @@ fn a_power_cut_at_any_operation_of_a_move_loses_nothing_and_the_move_goes_on() {
 }
 
 #[test]
-fn a_move_that_met_damage_goes_on_once_that_is_cut_off() {
+fn a_move_resumes_after_corruption_is_truncated() {
     let (two, log, mut writer) = Two::filled();
     two.begin();
     two.step();

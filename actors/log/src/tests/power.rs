@@ -215,7 +215,7 @@ fn a_new_log_that_starts_behind_others_is_durable_with_its_first_sync() {
 }
 
 #[test]
-fn a_log_whose_maker_died_before_any_sync_is_durable_with_its_first_one() {
+fn a_log_that_was_never_synced_before_a_kill_is_durable_with_its_first_sync() {
     for clean_stop_between in [false, true] {
         let mut bed = Bed::simulated();
         let sim = bed.sim.clone().unwrap();

@@ -78,7 +78,7 @@ fn a_log_keeps_its_next_segment_through_a_short_pause_but_not_as_a_trickle() {
 }
 
 #[test]
-fn only_a_busy_log_of_the_page_cache_has_its_next_segment_made_ahead() {
+fn only_a_busy_page_cache_log_preallocates_its_next_segment() {
     needs_linux_calls!();
     for (mode, a_sync, has_room, is_made) in [
         (SyncMode::PageCache, 5, true, true),
@@ -99,7 +99,7 @@ fn only_a_busy_log_of_the_page_cache_has_its_next_segment_made_ahead() {
 }
 
 #[test]
-fn a_flow_counts_only_what_is_still_ahead_of_it() {
+fn written_blocks_no_longer_count_as_preallocated() {
     needs_linux_calls!();
     let bed = Bed::new();
     let mut writer = writer_of(&bed, SyncMode::PageCache);

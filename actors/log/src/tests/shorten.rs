@@ -22,7 +22,7 @@ fn bases(log: &Log) -> Vec<i64> {
 }
 
 #[test]
-fn old_segments_go_by_their_newest_record() {
+fn segments_expire_by_their_newest_record() {
     let bed = Bed::new();
     let config = LogConfig { retention_ms: 500, ..LogConfig::default() };
     let (log, mut writer) = three_segments(&bed, config);
@@ -38,7 +38,7 @@ fn old_segments_go_by_their_newest_record() {
 }
 
 #[test]
-fn the_active_segment_rolls_when_all_is_due_and_offsets_go_on() {
+fn an_expired_active_segment_rolls_and_offsets_continue() {
     let mut bed = Bed::new();
     let config = LogConfig { retention_ms: 500, ..LogConfig::default() };
     let (log, mut writer) = three_segments(&bed, config.clone());
@@ -57,7 +57,7 @@ fn the_active_segment_rolls_when_all_is_due_and_offsets_go_on() {
 }
 
 #[test]
-fn a_batch_that_waits_to_be_written_holds_nothing_up() {
+fn a_staged_batch_does_not_block_retention() {
     let bed = Bed::new();
     let config = LogConfig { retention_ms: 500, ..LogConfig::default() };
     let (log, mut writer) = three_segments(&bed, config);
@@ -69,7 +69,7 @@ fn a_batch_that_waits_to_be_written_holds_nothing_up() {
 }
 
 #[test]
-fn records_without_a_time_go_by_when_they_were_written() {
+fn records_without_a_timestamp_expire_by_their_write_time() {
     let bed = Bed::new();
     let log = bed.create(LogConfig { retention_ms: 500, ..LogConfig::default() });
     let mut writer = log.take_lease(lease(1)).unwrap();
@@ -79,7 +79,7 @@ fn records_without_a_time_go_by_when_they_were_written() {
 }
 
 #[test]
-fn nothing_above_the_high_watermark_goes() {
+fn retention_stops_at_the_high_watermark() {
     let bed = Bed::new();
     let (log, mut writer) =
         three_segments(&bed, LogConfig { retention_ms: 0, ..LogConfig::default() });
@@ -88,7 +88,7 @@ fn nothing_above_the_high_watermark_goes() {
 }
 
 #[test]
-fn the_oldest_segments_go_when_there_are_too_many_bytes() {
+fn retention_by_size_removes_the_oldest_segments() {
     let bed = Bed::new();
     let (log, mut writer) = three_segments(&bed, LogConfig::default());
     let size = log.reader().segments()[0].size_bytes as i64;
@@ -106,7 +106,7 @@ fn the_oldest_segments_go_when_there_are_too_many_bytes() {
 }
 
 #[test]
-fn removed_files_wait_and_then_go() {
+fn removed_files_are_deleted_after_the_delay() {
     let bed = Bed::new();
     let config = LogConfig { retention_ms: 0, file_delete_delay_ms: 1000, ..LogConfig::default() };
     let (log, mut writer) = three_segments(&bed, config);
@@ -146,7 +146,7 @@ fn deleted_records_stay_deleted() {
 }
 
 #[test]
-fn truncation_cuts_at_batches_and_forgets_what_was_behind() {
+fn truncation_ends_at_a_batch_boundary_and_drops_later_state() {
     let mut bed = Bed::new();
     let log = bed.create(small_segments());
     let mut writer = log.take_lease(lease(1)).unwrap();
@@ -178,7 +178,7 @@ fn truncation_cuts_at_batches_and_forgets_what_was_behind() {
 }
 
 #[test]
-fn a_follower_that_is_too_far_behind_starts_anew() {
+fn a_follower_that_is_too_far_behind_restarts_empty() {
     let mut bed = Bed::new();
     let (log, mut writer) = three_segments(&bed, LogConfig::default());
     writer.truncate_fully_and_start_at(1000).unwrap();

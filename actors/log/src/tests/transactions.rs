@@ -88,7 +88,7 @@ pub(super) fn with_aborted(bed: &Bed) -> (Log, Vec<AbortedTxn>) {
 }
 
 #[test]
-fn a_transaction_index_that_is_damaged_after_a_kill_is_made_anew() {
+fn a_corrupt_transaction_index_is_rebuilt_after_a_kill() {
     for damage in [vec![0xff; 34], vec![1; 7]] {
         let mut bed = Bed::new();
         let (log, aborted) = with_aborted(&bed);

@@ -40,7 +40,7 @@ fn filled(log: &Log, batches: usize) -> LogWriter {
 }
 
 #[test]
-fn a_socket_takes_what_a_reader_reads() {
+fn a_zero_copy_send_has_the_same_bytes_as_a_read() {
     needs_linux_calls!();
     let bed = Bed::new();
     let log = bed.create(LogConfig { segment_bytes: 3 << 20, ..LogConfig::default() });
@@ -68,7 +68,7 @@ fn a_socket_takes_what_a_reader_reads() {
 }
 
 #[test]
-fn what_is_better_read_is_no_part() {
+fn zero_copy_is_not_used_where_a_read_is_better() {
     needs_linux_calls!();
     let bed = Bed::new();
     let log = bed.create(LogConfig::default());

@@ -125,7 +125,7 @@ async fn the_same_seed_drops_the_same_messages() {
 }
 
 #[tokio::test]
-async fn a_known_cut_ends_calls_under_way_at_once() {
+async fn a_known_partition_immediately_fails_calls_in_flight() {
     let bed = Bed::new(Cut::Known);
     bed.mesh(2).register("never", handler(|_, _| std::future::pending()));
     let before = bed.clock.monotonic();
@@ -156,7 +156,7 @@ async fn bytes_outstanding_on_a_link_are_bounded() {
 }
 
 #[tokio::test]
-async fn an_isolated_node_reaches_nobody_but_itself() {
+async fn an_isolated_node_reaches_only_itself() {
     let bed = Bed::new(Cut::Known);
     (1..=3).for_each(|node| echo(&*bed.mesh(node)));
     bed.network.isolate(2, Cut::Known);

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_entity_that_says_most_decides() {
+    fn the_most_specific_entity_takes_precedence() {
         let entities = [
             "user=ann client-id=app",
             "user=ann client-id=",

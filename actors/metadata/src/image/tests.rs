@@ -111,7 +111,7 @@ fn removing_a_topic_removes_its_configuration_and_frees_its_name() {
 }
 
 #[test]
-fn a_record_about_nothing_changes_nothing() {
+fn a_record_for_an_unknown_resource_changes_nothing() {
     let mut image = image_of(&[topic(1), broker(1, 5)]);
     let before = image.clone();
     for record in [
@@ -130,7 +130,7 @@ fn a_record_about_nothing_changes_nothing() {
 }
 
 #[test]
-fn the_records_of_a_bracket_count_together_or_not_at_all() {
+fn the_records_of_a_transaction_apply_atomically() {
     let mut image = MetadataImage::new("c");
     image.apply(&BeginTransactionRecord::default().into());
     image.apply(&topic(1));

@@ -31,7 +31,7 @@ fn an_unknown_record_is_refused_with_its_type() {
 }
 
 #[test]
-fn a_cut_or_lengthened_record_is_damaged() {
+fn a_truncated_or_extended_record_is_corrupt() {
     let frame = MetadataRecord::from(TopicRecord { name: "abc".into(), ..Default::default() })
         .encode()
         .unwrap();

@@ -37,7 +37,7 @@ fn a_directory_lists_what_it_holds_and_moves_with_it() {
 }
 
 #[test]
-fn nothing_is_made_where_no_directory_is() {
+fn creating_a_file_needs_its_directory() {
     let disk = disk(1 << 20);
     let path = Path::new("/none/file");
     let opened = disk.open(path, OpenMode::Create);
@@ -45,7 +45,7 @@ fn nothing_is_made_where_no_directory_is() {
 }
 
 #[test]
-fn a_full_disk_refuses_and_has_room_again_once_files_are_gone_and_closed() {
+fn a_full_disk_rejects_writes_until_files_are_removed_and_closed() {
     let disk = disk(100_000);
     write(&disk, "a", &[1; 90_000]);
     let open = disk.open(Path::new("a"), OpenMode::Read).unwrap();

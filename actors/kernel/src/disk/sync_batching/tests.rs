@@ -32,7 +32,7 @@ fn write_files(disk: &SyncBatchingDisk, count: usize) {
 }
 
 #[test]
-fn what_is_held_is_durable_once_settled_and_not_before() {
+fn deferred_syncs_are_durable_only_after_the_batch() {
     let (sim, disk) = disks();
     disk.defer_syncs(None);
     write_files(&disk, 100);
@@ -46,7 +46,7 @@ fn what_is_held_is_durable_once_settled_and_not_before() {
 }
 
 #[test]
-fn without_hold_a_sync_is_a_sync() {
+fn a_sync_outside_a_batch_is_immediate() {
     let (sim, disk) = disks();
     disk.defer_syncs(None);
     disk.sync_deferred(None).unwrap();
@@ -68,7 +68,7 @@ fn a_few_are_synced_one_by_one_and_many_with_the_tree() {
 }
 
 #[test]
-fn a_failed_sync_fails_the_settling() {
+fn a_failed_sync_fails_the_batch() {
     let (sim, disk) = disks();
     disk.defer_syncs(None);
     write_files(&disk, 3);

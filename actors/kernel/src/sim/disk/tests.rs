@@ -211,7 +211,7 @@ fn faults_hit_the_operation_they_are_meant_for() {
 }
 
 #[test]
-fn a_full_disk_takes_a_part_and_has_room_again_after_a_removal() {
+fn a_full_disk_writes_partially_and_a_removal_frees_space() {
     let disk = disk();
     disk.set_capacity_bytes(10);
     let file = create(&disk, "/d/a", b"12345678");

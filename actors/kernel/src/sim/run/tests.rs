@@ -82,7 +82,7 @@ fn delayed_work_is_done_in_an_order_that_the_seed_decides() {
 }
 
 #[test]
-fn whoever_asks_the_runtime_for_a_timer_panics() {
+fn using_a_runtime_timer_panics() {
     let asked = std::panic::catch_unwind(|| {
         run(&SimClock::new(0), &rng(1), async {
             tokio::time::sleep(Duration::from_millis(1)).await;

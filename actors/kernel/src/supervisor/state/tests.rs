@@ -61,7 +61,7 @@ fn states(machine: &Machine) -> Vec<ChildState> {
 }
 
 #[test]
-fn each_strategy_takes_along_whom_it_should_in_reverse_and_back_in_order() {
+fn each_strategy_stops_its_children_in_reverse_and_restarts_them_in_order() {
     let table: [(Strategy, &[&str]); 3] = [
         (Strategy::OneForOne, &["+1"]),
         (Strategy::RestForOne, &["-3", "-2", "+1", "+2", "+3"]),
@@ -116,7 +116,7 @@ fn one_restart_too_many_within_the_window_escalates() {
 }
 
 #[test]
-fn restarts_outside_the_window_are_forgiven() {
+fn restarts_outside_the_window_do_not_count() {
     let mut machine = four(Strategy::OneForOne);
     for second in (0..100).step_by(4) {
         machine.exited(0, &failure(), at(second));
@@ -125,7 +125,7 @@ fn restarts_outside_the_window_are_forgiven() {
 }
 
 #[test]
-fn failed_restarts_count_and_are_tried_at_once() {
+fn failed_restarts_count_and_are_retried_immediately() {
     let mut machine = four(Strategy::OneForAll);
     machine.exited(3, &failure(), at(1));
     let mut starts = 0;
@@ -157,7 +157,7 @@ fn an_earlier_failure_during_a_group_restart_widens_it() {
 }
 
 #[test]
-fn pauses_grow_up_to_the_cap_and_start_over_after_a_long_run() {
+fn backoff_grows_to_its_maximum_and_resets_after_a_long_run() {
     let mut machine = machine(Strategy::OneForOne, 0);
     let backoff = Backoff::new(at(1), at(5));
     let key = machine.add(&"a".into(), Restart::Permanent, Some(backoff), false).unwrap();
@@ -190,7 +190,7 @@ fn a_fatal_error_leaves_a_child_failed_without_a_restart() {
 }
 
 #[test]
-fn in_a_group_a_pausing_child_holds_up_those_behind_it() {
+fn in_a_group_a_child_in_backoff_blocks_later_children() {
     let mut machine = machine(Strategy::RestForOne, 0);
     let backoff = Backoff::new(at(1), at(5));
     machine.add(&"a".into(), Restart::Permanent, Some(backoff), false).unwrap();

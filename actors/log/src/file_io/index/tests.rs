@@ -73,7 +73,7 @@ fn truncation_cuts_memory_and_file() {
 }
 
 #[test]
-fn a_scan_begins_where_it_shall_while_entries_go_from_memory_to_the_file() {
+fn a_scan_starts_at_the_right_entry_during_a_flush() {
     const ENTRIES: u32 = 40_000;
     let dir = tempfile::tempdir().unwrap();
     let made = index(dir.path());

@@ -98,7 +98,7 @@ fn a_marker_ends_the_transaction_and_fences_older_coordinators() {
 }
 
 #[test]
-fn a_silent_producer_is_forgotten_unless_its_transaction_is_open() {
+fn an_idle_producer_expires_unless_its_transaction_is_open() {
     let mut states = states(&[(0, 0, 1)]);
     assert_eq!(states.expire(5000, 1000), 0);
     assert_eq!(states.expire(5999, 1000), 0);

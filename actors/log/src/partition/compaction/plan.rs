@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_undecided_or_too_young_waits_with_all_behind_it() {
+    fn compaction_stops_at_the_first_unstable_or_too_recent_segment() {
         let config = LogConfig::default();
         let undecided = look(0, 25, &config);
         assert_eq!(undecided.offsets, 0..20);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_looked_at_after_the_longest_lag_however_clean_the_log_is() {
+    fn compaction_is_due_after_the_maximum_lag_whatever_the_dirty_ratio() {
         let config =
             |max_compaction_lag_ms| LogConfig { max_compaction_lag_ms, ..LogConfig::default() };
         let later = look(30, 40, &config(NOW - 903_000));

@@ -258,7 +258,7 @@ impl Run {
 }
 
 #[test]
-fn committed_readers_find_the_newest_of_each_key_and_producers_go_on_whatever_happens() {
+fn compaction_keeps_the_latest_committed_records_and_the_producer_state() {
     let mut cleanings = 0;
     for seed in 0..100 {
         let run = std::panic::catch_unwind(|| Run::new(seed).go());

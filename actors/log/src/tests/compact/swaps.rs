@@ -67,7 +67,7 @@ fn check(bed: &mut Bed, newest: &[(i64, Pair)], when: &str) {
 }
 
 #[test]
-fn a_kill_at_any_moment_of_a_cleaning_loses_no_key() {
+fn a_kill_during_compaction_loses_no_keys() {
     let (mut bed, moments, newest) = moments();
     assert!(moments.len() > 20);
     for (at, disk) in moments.into_iter().enumerate() {
@@ -79,7 +79,7 @@ fn a_kill_at_any_moment_of_a_cleaning_loses_no_key() {
 }
 
 #[test]
-fn nor_does_a_power_cut_nor_one_during_the_start_behind_it() {
+fn power_loss_during_compaction_or_recovery_loses_no_keys() {
     let (mut bed, moments, newest) = moments();
     for (at, disk) in moments.into_iter().enumerate() {
         for seed in 0..12 {

@@ -22,7 +22,7 @@ fn create(manager: &LogManager, n: i32) -> Result<Log> {
 }
 
 #[test]
-fn partitions_that_nobody_uses_keep_no_file_open() {
+fn unused_partitions_keep_no_file_open() {
     let dirs = Dirs::new();
     let manager = greedy(&dirs);
     for n in 0..50 {
@@ -82,7 +82,7 @@ fn without_descriptors_work_is_refused_and_no_directory_fails() {
 }
 
 #[test]
-fn a_deleted_log_keeps_no_file_open_for_those_who_still_know_it() {
+fn remaining_handles_of_a_deleted_log_keep_no_file_open() {
     let dirs = Dirs::new();
     let manager = greedy(&dirs);
     let before = dirs.open_files();

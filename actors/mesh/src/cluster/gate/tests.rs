@@ -19,7 +19,7 @@ fn a_request_that_is_cut_short_is_not_read() {
 }
 
 #[test]
-fn every_answer_arrives_as_it_was_given() {
+fn every_reply_survives_encoding() {
     let answers = [
         Ok(Bytes::new()),
         Ok(Bytes::from_static(b"reply")),

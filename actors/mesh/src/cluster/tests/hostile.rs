@@ -76,7 +76,7 @@ async fn a_node_of_another_cluster_and_one_with_an_id_in_use_are_refused() {
 }
 
 #[tokio::test]
-async fn silent_connections_block_nobody() {
+async fn idle_connections_block_no_peer() {
     let one = Proxy::start(1, 11, AT_ANY_PORT, SECRET).await;
     let mut silent = Vec::new();
     for number in 0..40 {
@@ -141,7 +141,7 @@ async fn a_frame_beyond_the_limit_ends_its_own_link_only() {
 }
 
 #[tokio::test]
-async fn a_peer_that_stops_is_told_lost_but_not_dead_until_it_dies() {
+async fn a_suspended_peer_is_reported_down_but_not_dead_until_it_exits() {
     let (one, two) = pair(SECRET).await;
     two.linked(1, 11).await;
     one.linked(2, 22).await;

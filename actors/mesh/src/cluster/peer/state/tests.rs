@@ -28,7 +28,7 @@ fn up(peer: NodeId) -> PeerState {
 }
 
 #[test]
-fn a_refusal_where_the_node_has_answered_proves_its_death_once() {
+fn a_refused_connection_at_a_verified_address_confirms_the_exit_once() {
     let mut state = up(3);
     let lost = [Action::Close(70), Action::Publish(LinkEvent::Down(3, 7)), dial(2, Purpose::Link)];
     assert_eq!(state.on(Event::Broken(70)), lost);
@@ -54,7 +54,7 @@ fn a_refusal_where_the_node_was_never_seen_proves_nothing() {
 }
 
 #[test]
-fn whoever_was_dialled_probes_the_address_and_can_then_prove_a_death() {
+fn the_acceptor_probes_the_address_and_can_then_confirm_an_exit() {
     let mut state = told(1);
     assert_eq!(state.on(Event::Offered(70, 7)), [Action::Abort, Action::Admit(70)]);
     let up = [Action::Publish(LinkEvent::Up(1, 7)), dial(2, Purpose::Probe)];
@@ -67,7 +67,7 @@ fn whoever_was_dialled_probes_the_address_and_can_then_prove_a_death() {
 }
 
 #[test]
-fn another_life_that_answers_or_dials_proves_the_death_of_the_earlier() {
+fn a_new_incarnation_confirms_the_exit_of_the_earlier_one() {
     let mut answers = up(3);
     answers.on(Event::Broken(70));
     answers.on(Event::Gone(70));
@@ -98,7 +98,7 @@ fn a_second_process_with_the_id_of_one_that_is_linked_is_refused() {
 }
 
 #[test]
-fn of_two_dials_at_once_the_lower_ids_counts() {
+fn the_lower_node_id_wins_concurrent_dials() {
     let mut lower = told(3);
     lower.on(Event::Connected(1));
     assert_eq!(lower.on(Event::Offered(60, 7)), [Action::Refuse(60)]);
@@ -112,13 +112,13 @@ fn of_two_dials_at_once_the_lower_ids_counts() {
 }
 
 #[test]
-fn a_dial_that_reaches_nobody_does_not_keep_the_other_from_dialling() {
+fn a_dial_that_does_not_connect_does_not_block_the_peers_dial() {
     let mut lower = told(3);
     assert_eq!(lower.on(Event::Offered(60, 7)), [Action::Abort, Action::Admit(60)]);
 }
 
 #[test]
-fn a_connection_of_the_same_life_replaces_a_link_that_its_other_end_has_lost() {
+fn a_connection_of_the_same_incarnation_replaces_a_half_open_link() {
     let mut state = up(3);
     let replaced = [Action::Close(70), Action::Publish(LinkEvent::Down(3, 7))];
     assert_eq!(state.on(Event::Offered(71, 7)), replaced);
@@ -139,7 +139,7 @@ fn a_connection_that_does_not_become_ready_is_given_up() {
 }
 
 #[test]
-fn a_lost_link_is_told_once_and_old_news_change_nothing() {
+fn a_lost_link_is_reported_once_and_stale_events_are_ignored() {
     let mut state = up(3);
     state.on(Event::Broken(70));
     for event in [Event::Broken(70), Event::Gone(70), Event::Ready(70), Event::Expired(70)] {
@@ -149,7 +149,7 @@ fn a_lost_link_is_told_once_and_old_news_change_nothing() {
 }
 
 #[test]
-fn a_life_taken_for_dead_may_come_back() {
+fn an_incarnation_reported_dead_may_reconnect() {
     let mut state = up(3);
     state.on(Event::Broken(70));
     state.on(Event::Gone(70));
