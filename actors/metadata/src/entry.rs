@@ -20,7 +20,7 @@ use crate::record::{MetadataRecord, RecordError};
 pub const MAX_ENTRY_BYTES: usize = 256 * 1024;
 
 const FORMAT: u8 = 1;
-/// Room that a bracket record and its length need.
+/// The space for a transaction's begin or end record, with its length.
 const BRACKET_BYTES: usize = 16;
 
 /// Why records cannot be written as entries.
@@ -55,7 +55,7 @@ impl From<DecodeError> for EntryError {
     }
 }
 
-/// Writes a change as one entry, or as several in a bracket.
+/// Encodes a change as one entry, or as several that form a transaction.
 ///
 /// # Errors
 ///

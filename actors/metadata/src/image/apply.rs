@@ -1,5 +1,4 @@
-//! How a record changes the image. Total: a record that refers to something that is not there
-//! changes nothing, and says so.
+//! Applies records to the image. This never fails: a record for an unknown resource is reported as ignored.
 
 use std::sync::Arc;
 
@@ -19,7 +18,7 @@ use crate::record::MetadataRecord;
 /// What applying a record did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// It was applied, or kept until its bracket ends.
+    /// It was applied, or is buffered until its transaction ends.
     Applied,
     /// It refers to something that is not there, or is of another epoch. A controller never writes
     /// such a record, so it is worth a warning.
@@ -262,7 +261,7 @@ impl MetadataImage {
     }
 
     fn set_next_producer_id(&mut self, record: &ProducerIdsRecord) -> Option<()> {
-        // Ids are never given twice: the mark never falls.
+        // The next id never decreases, so that no id is allocated twice.
         if record.next_producer_id < self.next_producer_id {
             return None;
         }

@@ -13,8 +13,8 @@ use crate::METADATA_VERSION_FEATURE;
 use crate::record::MetadataRecord;
 
 impl MetadataImage {
-    /// Records that rebuild this image from an empty one of the same cluster, in a fixed order:
-    /// `metadata.version` first. An open bracket stays open.
+    /// Records that rebuild this image from an empty one of the same cluster, in a fixed order: `metadata.version`
+    /// first. An open transaction stays open.
     pub fn snapshot_records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         self.feature_records(&mut records);

@@ -90,7 +90,7 @@ fn a_marker_ends_the_transaction_and_fences_older_coordinators() {
     assert_eq!(states.first_open_offset(), None);
     assert_eq!(states.check_marker(&marker, &commit(4), false), Check::OldCoordinator(5));
     assert_eq!(states.check_marker(&marker, &commit(5), false), Check::Fresh);
-    // The same epoch goes on with its sequence, a bumped one starts anew.
+    // The same epoch continues its sequence, and a bumped one restarts it.
     assert_eq!(states.check(&header(0, 3, 1, 24), false), Check::Fresh);
     states.apply_marker(&header(1, -1, 1, 24), &commit(5));
     assert_eq!(states.check(&header(1, 3, 1, 25), false), Check::Gap(NO_SEQUENCE));

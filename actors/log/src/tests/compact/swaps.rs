@@ -12,7 +12,7 @@ fn quiet(disk: SimDisk) -> SimDisk {
     disk
 }
 
-/// The disk as it was before each change of names or sync during a cleaning, which is the last one.
+/// Returns copies of the disk from before each name change or sync of a compaction pass.
 fn moments() -> (Bed, Vec<SimDisk>, Vec<(i64, Pair)>) {
     let bed = Bed::simulated();
     let log = bed.create(eager());
