@@ -547,7 +547,7 @@ impl LogReader {
     }
 
     /// Returns whether offsets before a segment, which no other segment has, are lost.
-    pub(super) fn is_missing(&self, gap: Range<Offset>) -> bool {
+    fn is_missing(&self, gap: Range<Offset>) -> bool {
         self.shared.damage().is_some() && !self.shared.losses.gaps.allow(gap.start, gap.end)
     }
 
@@ -556,7 +556,7 @@ impl LogReader {
     ///
     /// # Errors
     /// `Corrupt` if the first batch is not intact.
-    pub(super) fn intact_prefix(
+    fn intact_prefix(
         &self,
         segment: &Segment,
         (position, offset): (u64, Offset),

@@ -445,7 +445,7 @@ impl LogManager {
     }
 }
 
-pub(super) fn unreachable_link(path: PathBuf) -> LogError {
+fn unreachable_link(path: PathBuf) -> LogError {
     let detail = "the target of this symbolic link is missing; mount its disk, or remove the link and restart the node";
     LogError::Corrupt { path, detail: detail.to_owned() }
 }
