@@ -63,6 +63,8 @@ fn assigned(node: &TieringContext) -> Vec<(TopicId, Uuid)> {
     }
 }
 
+/// Deletes a topic's objects and reports that to the controller. While another cluster may use the topic, it returns
+/// `Ok` and leaves the deletion pending.
 async fn complete(
     node: &TieringContext,
     storage: &RemoteStorage,
@@ -72,6 +74,8 @@ async fn complete(
     storage.checked()?;
     let deleted = async {
         if !storage.may_delete(topic_id)? {
+            // A running clone has the same owner, so only its heartbeats protect its records. A cluster that has
+            // restored the topic has another owner, and this check ends what would be an endless wait for it.
             let first = RemotePartition::new(storage.store().clone(), topic_id, 0);
             let manifest = first.load_or_rebuild().await?;
             return manifest.check_writer(owner, LeaderEpoch::MAX).map(|()| false);
@@ -85,6 +89,7 @@ async fn complete(
         Ok(false) => return Ok(()),
         Ok(true) => tracing::info!(%topic_id, "deleted a topic from remote storage"),
         Err(TieringError::OtherOwner(_)) => {
+            // The objects now belong to that cluster, so a retry could never delete them.
             tracing::warn!(%topic_id, "kept a deleted topic in remote storage: another cluster has restored it");
         }
         Err(error) => return Err(error),
@@ -126,6 +131,7 @@ pub(super) async fn delete_topic(
         let mut objects = partition.unlisted(&nothing).await?;
         let mut manifests = partition.manifest_numbers().await?;
         if !manifests.is_empty() {
+            // No leader can commit after the largest epoch, and a restore takes it as the mark of a deletion.
             manifests.push(partition.fence(owner, LeaderEpoch::MAX).await?.number);
         }
         objects.append(&mut files);

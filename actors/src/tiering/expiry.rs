@@ -49,6 +49,7 @@ impl Expiry {
         };
         let published = storage.published(&self.route.view);
         let mut manifest = published.manifest.unwrap_or_default();
+        // A segment that ends later has records of another history, whose size and age must not expire this log's.
         if manifest.tiered_end().is_some_and(|end| end > published.shared_end) {
             Arc::make_mut(&mut manifest).truncate(published.shared_end);
         }

@@ -116,6 +116,8 @@ impl Decisions {
             ));
         }
         let change = || self.change_of(image, topic, partition, current);
+        // The best reported log loses the fewest records. Without one, an unclean election takes a live replica,
+        // because the operator has chosen not to wait for reports.
         let best = self.compare_logs(image, topic, partition, Trigger::Operator);
         let record = match (election, best) {
             (Election::Preferred, _) => {
@@ -211,6 +213,7 @@ impl Decisions {
                 let log_dir = current.directory(id)?;
                 // A failed directory may come back with its logs intact, but lost records cannot.
                 let all_but = (log_dir == directory::LOST).then_some(&[] as &[Uuid]);
+                // The last eligible replica stays despite its loss, because no other is known to have more.
                 if !lost.contains(&log_dir) || all_but.is_some() && is_last(current, id) {
                     return None;
                 }
@@ -256,8 +259,10 @@ impl Decisions {
         let known = held_in.filter(|id| ![directory::UNASSIGNED, directory::LOST].contains(id));
         let is_gone = |kept: &[Uuid]| match known {
             Some(id) => !kept.contains(&id),
+            // The replica could be in any directory, so it is known to be lost only if none remains.
             None => kept.is_empty(),
         };
+        // Other topics sync before they acknowledge, so a crash loses none of their committed records.
         loss.all_but.is_some_and(is_gone) || loss.unsynced && self.uses_page_cache(image, topic)
     }
 

@@ -86,6 +86,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
                 isr = vec![leader];
                 eligible.elr.retain(|replica| *replica != leader);
                 if is_unclean {
+                    // The new leader's log replaces the history that made these replicas eligible.
                     eligible.elr.clear();
                 }
                 self.assignment.complete(&mut isr);
@@ -174,6 +175,8 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
 
     /// Whether this ISR is too small to commit records, so that the replicas that left it stay eligible.
     fn is_small(&self, isr: &[NodeId]) -> bool {
+        // The leader caps `min.insync.replicas` at the original replicas, so that starting a reassignment does not
+        // block writes. A higher bound here would keep replicas eligible while the leader commits without them.
         let originals = self.assignment.replicas.len() - self.assignment.changes.adding.len();
         match self.elr_min_isr {
             Some(min_isr) => isr.len() < min_isr.min(originals),
@@ -230,6 +233,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
             // No replica is eligible, and the last leader is the most likely to have all records.
             return (last, true);
         }
+        // A replica that is being added may have copied almost nothing, and the others would truncate to its log.
         let is_original = |id: &NodeId| !self.assignment.changes.adding.contains(id);
         if self.election_scope == ElectionScope::Unclean
             && let Some(leader) = in_order().find(|id| is_original(id) && is_able(id))

@@ -3,6 +3,9 @@
 //! Every change writes a record. An offset does not expire while the group subscribes to its topic, or while a
 //! transaction has a pending offset for its partition.
 //!
+//! An offset changes in memory before its record is committed. A fetch still cannot return one that is later lost,
+//! because the actor holds the reply until all earlier records are committed.
+//!
 //! A transactional offset is pending until its marker is written. A commit marker makes it visible, unless an offset
 //! later in the log has already taken effect.
 
@@ -375,9 +378,11 @@ impl Group {
         let id = &request.group_id;
         let metadata = partition.metadata.clone().unwrap_or_default();
         let max = context.config.offset_metadata_max_bytes;
+        // Kafka counts UTF-16 code units. There are never more of them than bytes, which are cheaper to count.
         if metadata.len() > max && metadata.encode_utf16().count() > max {
             return Err(ErrorCode::OffsetMetadataTooLarge);
         }
+        // Existing offsets still advance above the memory limit, so that running consumers keep their progress.
         let is_known = || self.offsets.get(&topic.topic, partition.partition).is_some();
         if !context.config.limit.admits_growth() && !is_known() {
             return Err(ErrorCode::PolicyViolation);
@@ -445,6 +450,7 @@ impl Group {
         partition: PartitionId,
         value: Option<CommittedOffset>,
     ) {
+        // Compaction keeps the last record of a key, so that one must win even if a transaction commits later.
         self.pending_offsets.supersede(topic, partition);
         self.offsets.set(topic, partition, value);
     }
@@ -466,6 +472,7 @@ impl Group {
             self.empty_since_ms.get_or_insert(context.now.wall_ms);
         }
         if mirrored_state(context.image, id).is_some() {
+            // The group's members are in the source cluster, so its being empty here does not show that it is unused.
             return self.renew(context, id);
         }
         let Some(base) = self.expiry_base() else {

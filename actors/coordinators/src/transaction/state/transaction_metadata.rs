@@ -136,6 +136,7 @@ impl Transaction {
             }
             _ => {}
         }
+        // An id below the cluster's range may also be that of another producer in imported batches.
         self.producer = match current.epoch >= LAST_EPOCH || current.id < context.min_producer_id {
             true => Producer::new(context.take_producer_id()?, 0),
             false => Producer::new(current.id, current.epoch + 1),
@@ -178,9 +179,11 @@ impl Transaction {
         if is_open && partitions.is_empty() {
             return Ok(());
         }
+        // The state must not change if its record turns out to be too large.
         let mut next = self.clone();
         next.partitions.extend(partitions);
         next.enter(TransactionState::Ongoing);
+        // The producer has used its current id, so a request with the previous one is no longer a retry.
         next.previous_id = next.producer.id;
         next.version = version;
         next.last_update_ms = context.now.wall_ms;
@@ -276,6 +279,8 @@ impl Transaction {
             }
             _ => return Err(ErrorCode::InvalidTxnState.into()),
         }
+        // This can fail and make the caller repeat the request, so it precedes any change. The new id takes effect in
+        // `complete`, because the markers must name the id that wrote the records.
         let next_id = match current.epoch >= LAST_EPOCH {
             true => context.take_producer_id()?,
             false => NO_ID,
@@ -296,6 +301,8 @@ impl Transaction {
 
     /// Aborts the transaction and fences its producer.
     pub(super) fn fence(&mut self, context: &mut DecisionContext<'_>, id: &str) {
+        // In version 2, `prepare` raises the epoch again. After a single bump, the old producer's abort would count as
+        // a retry, and would return the new epoch to it.
         self.producer.epoch = self.producer.epoch.saturating_add(1);
         self.prepare(context, id, false, context.version, NO_ID);
     }
