@@ -18,7 +18,7 @@ pub fn compile(pattern: &str) -> Result<Regex, ErrorCode> {
         builder.build().map_err(|_| ErrorCode::InvalidRegularExpression)
     };
     let pattern = unquoted(pattern);
-    // On its own first: parentheses may fit with those around it.
+    // The pattern is checked alone first, because unbalanced parentheses could pair with those that are added.
     build(&pattern)?;
     build(&format!(r"\A(?:{pattern})\z"))
 }

@@ -62,7 +62,7 @@ impl Coordinators {
         }
     }
 
-    /// Forgets the coordinators that ended with their supervisor.
+    /// Removes the handles of coordinators that stopped with their supervisor.
     pub async fn remove_stopped(&self) {
         self.groups.running().remove_stopped().await;
         self.transactions.running().remove_stopped().await;

@@ -420,6 +420,7 @@ impl BrokerState {
     }
 }
 
+/// The target of one reconciliation: a metadata image and the settings resolved from it.
 struct DesiredState<'a> {
     image: &'a MetadataImage,
     /// `producer.id.expiration.ms`, which may change while the broker runs.

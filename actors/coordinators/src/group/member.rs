@@ -15,7 +15,7 @@ pub(crate) struct Member {
     pub(crate) client_host: String,
     pub(crate) session_timeout_ms: i32,
     pub(crate) rebalance_timeout_ms: i32,
-    /// The strategies the member knows, best first; each name once.
+    /// The supported assignment strategies in order of preference, without duplicates.
     pub(crate) protocols: Vec<(String, Bytes)>,
     pub(crate) assignment: Bytes,
     /// The parked JoinGroup.
@@ -45,7 +45,7 @@ impl Member {
         }
     }
 
-    /// A member as the log has it; of its strategies only the chosen one is known.
+    /// Restores a member from its record, which has only the selected strategy.
     pub(crate) fn load(value: MemberMetadata, protocol: Option<&str>) -> Self {
         Self {
             instance_id: value.group_instance_id,
@@ -77,7 +77,7 @@ impl Member {
             .unwrap_or_default()
     }
 
-    /// The member as its leader sees it.
+    /// The member's entry in the leader's JoinGroup response.
     pub(crate) fn joined(&self, member_id: &str, protocol: Option<&str>) -> JoinedMember {
         JoinedMember {
             member_id: member_id.to_owned(),
@@ -86,7 +86,7 @@ impl Member {
         }
     }
 
-    /// The member as the log gets it.
+    /// The member's entry in the group's record.
     pub(crate) fn value(&self, member_id: &str, protocol: Option<&str>) -> MemberMetadata {
         MemberMetadata {
             member_id: member_id.to_owned(),

@@ -22,7 +22,7 @@ pub struct CommittedOffset {
     pub topic_id: Uuid,
 }
 
-/// From when a group's offsets age.
+/// The time from which the retention of a group's offsets counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExpiryBase {
     /// From each offset's commit.
@@ -33,7 +33,7 @@ pub(crate) enum ExpiryBase {
 }
 
 impl CommittedOffset {
-    /// Whether the offset may be forgotten.
+    /// Whether the offset has expired.
     pub(crate) fn is_expired(&self, base: ExpiryBase, retention_ms: i64, wall_ms: i64) -> bool {
         if let Some(expire_timestamp_ms) = self.expire_timestamp_ms {
             return wall_ms >= expire_timestamp_ms;
@@ -61,7 +61,7 @@ impl Offsets {
         self.topics.get(topic)?.get(&partition)
     }
 
-    /// Keeps an offset, or forgets it.
+    /// Sets an offset, or deletes it for `None`.
     pub(crate) fn set(
         &mut self,
         topic: &str,

@@ -23,7 +23,7 @@ pub(super) async fn load(
         for record in records(batch, Limits::default()) {
             let record = record?;
             let Some(key) = record.key else { continue };
-            // As with groups: all others of this partition are worth more than one that is foreign.
+            // As with groups, one foreign record must not make all other ids of the partition unavailable.
             if let Err(error) = transactions.apply(&key, record.value.as_ref()) {
                 tracing::warn!(%error, partition, "skipped an unreadable record in __transaction_state");
             }

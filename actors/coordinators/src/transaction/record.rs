@@ -61,7 +61,7 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
 /// A decoded record: an id and its state, which is `None` for a tombstone.
 type Meaning = (Arc<str>, Option<Transaction>);
 
-/// Reads a record; none if its key is of a kind that this coordinator does not know.
+/// Decodes a record. Returns `None` if its key type is unknown.
 pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Meaning>, DecodeError> {
     let (kind, key) = split_prefix(key)?;
     if kind != TransactionLogKey::API_KEY {
@@ -69,7 +69,7 @@ pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Meanin
     }
     let key = TransactionLogKey::decode(&mut Decoder::new(key), 0)?;
     let transaction = match value.map(transaction_of).transpose()? {
-        // A state of the future.
+        // This release does not know the state.
         Some(None) => return Ok(None),
         known => known.flatten(),
     };

@@ -308,7 +308,7 @@ impl Decisions {
         Some(min.and_then(|v| v.as_i64()).and_then(|v| usize::try_from(v).ok()).unwrap_or(1))
     }
 
-    /// Has preferred replicas lead where they do not and could, if it is time to look. How many.
+    /// Elects the preferred replicas that can lead, if the periodic check is due. Returns the number of elections.
     pub(in crate::controller) fn balance_leaders(&mut self, draft: &mut Draft, now: Now) -> usize {
         let Some(interval) = self.settings.leader_balance_interval else {
             return 0;

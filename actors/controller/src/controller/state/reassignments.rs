@@ -16,13 +16,13 @@ use crate::controller::message::{Election, Reassignment, Refusal};
 /// A partition's replicas, including those that are being added or removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Assignment {
-    /// All replicas with their directories: those to be first, then those that will go.
+    /// All replicas with their directories: first the target replicas, then those being removed.
     pub(super) replicas: Vec<(NodeId, Uuid)>,
     pub(super) changes: ReplicaChanges,
 }
 
 impl Assignment {
-    /// As it is.
+    /// Returns a partition's current assignment.
     pub(super) fn of(partition: &PartitionImage) -> Self {
         let ids = partition.replicas.iter().copied();
         Self {
