@@ -1,10 +1,10 @@
-//! What a node costs the service that embeds it, and what the way to it costs: `cargo bench --bench embedded`.
+//! The cost of an embedded node and of the transport to it: `cargo bench --bench embedded`.
 //!
-//! | measured | how |
+//! | Measurement | Method |
 //! |---|---|
-//! | start | from nothing to the first acknowledged record, each in a process of its own |
-//! | memory | what became resident meanwhile |
-//! | paths | the same client through a socket and without one, both ends' processor time together |
+//! | Start | The time until the first acknowledged record, each in a new process |
+//! | Memory | The growth of resident memory during that start |
+//! | Paths | The same client with and without a socket; the CPU time of both ends together |
 
 // Real time, on purpose.
 #![allow(clippy::disallowed_methods)]
@@ -21,10 +21,10 @@ use tokio::runtime::Runtime;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-/// Has the program start one node, and say what that took.
+/// The argument that makes the program start one node and print the cost.
 const ONE: &str = "--one-node";
 const STARTS: usize = 11;
-/// Records of a run, and of one whose latency counts.
+/// The number of records in a throughput run, and in a latency run.
 const RECORDS: i64 = 2_000_000;
 const ROUND_TRIPS: usize = 20_000;
 const RECORD_BYTES: usize = 100;
@@ -46,10 +46,10 @@ fn resident_kb() -> Result<i64> {
     Ok(number.ok_or("no resident memory")?.parse()?)
 }
 
-/// Processor time of this process so far.
+/// This process's CPU time so far.
 fn processor_time() -> Result<Duration> {
     let stat = fs::read_to_string("/proc/self/stat")?;
-    // Behind the name, which may contain anything: user and system time are the 12th and 13th, in ticks.
+    // User and system time, in ticks, are the 12th and 13th fields after the name, which may contain anything.
     let (_, fields) = stat.rsplit_once(')').ok_or("no times")?;
     let ticks = fields.split_whitespace().skip(11).take(2);
     let ticks = ticks.map(str::parse::<u64>).sum::<std::result::Result<u64, _>>()?;
@@ -110,7 +110,7 @@ async fn paths() -> Result<()> {
     Ok(())
 }
 
-/// Rate and processor time of something that moves all records.
+/// The rate and the CPU time of `work`, which moves all records.
 async fn measured(work: impl Future<Output = Result<()>>) -> Result<String> {
     let (begun, before) = (Instant::now(), processor_time()?);
     work.await?;

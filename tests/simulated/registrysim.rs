@@ -169,7 +169,7 @@ fn no_seed_loses_a_schema_or_gives_an_id_twice() {
 }
 
 #[test]
-fn planted_bugs_are_found() {
+fn injected_bugs_are_found() {
     for (bug, symptom) in
         [(Bug::UnconditionalAppend, "two schemas"), (Bug::UnconfirmedLeader, "got 404")]
     {

@@ -105,7 +105,7 @@ impl World {
         self.cluster.with_node(id, |node| node.handle().logs.get(&partition))?
     }
 
-    /// Waits until every running node's log is as `wanted`.
+    /// Waits until every running node's log meets the condition.
     async fn until_all(&self, what: &str, wanted: impl Fn(&Log) -> bool) {
         let holds = |id: &NodeId| self.log(*id).is_some_and(|log| wanted(&log));
         self.cluster.until(what, |_| self.cluster.running().iter().all(holds)).await;

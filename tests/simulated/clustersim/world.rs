@@ -153,7 +153,7 @@ impl World {
         }
     }
 
-    /// Waits for the next acknowledgement, for at most [`PROMISE`].
+    /// Waits for the next acknowledgement, for at most [`ACK_TIMEOUT`].
     pub async fn promised(&self) -> Option<Promise> {
         let mut promises = self.promises.subscribe();
         let next = async {

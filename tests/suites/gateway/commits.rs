@@ -1,4 +1,4 @@
-//! Commits that a client sends without waiting for answers.
+//! Pipelined offset commits.
 
 use odeon_actors::node::OFFSETS_TOPIC;
 use odeon_protocol::messages as m;
@@ -11,7 +11,7 @@ use odeon_protocol::messages::offset_fetch_request::{
 use odeon_records::split_batches;
 use odeon_tests::{RawConnection, TestNode, frame_of};
 
-/// Group `g` is at `offset` in the only partition of `t`.
+/// A commit of `offset` for group `g` in the only partition of `t`.
 pub(super) fn commit(offset: i64, metadata_bytes: usize) -> m::OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition {
         partition_index: 0,
@@ -32,7 +32,7 @@ pub(super) fn commit(offset: i64, metadata_bytes: usize) -> m::OffsetCommitReque
     }
 }
 
-/// Where group `g` is.
+/// The committed offset of group `g`.
 pub(super) async fn committed(connection: &mut RawConnection) -> i64 {
     let topic = OffsetFetchRequestTopics {
         name: "t".to_owned(),

@@ -1,4 +1,4 @@
-//! Compacted topics take no more room than their keys, the coordinators' own ones among them.
+//! A compacted topic's size depends only on its keys.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ async fn until_small(node: &TestNode, topic: &str, bytes: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_of_few_keys_stays_small_for_ever() {
+async fn a_topic_of_few_keys_stays_small() {
     let builder = NodeBuilder::default()
         .set("log.cleaner.backoff.ms", "10")
         .set("offsets.topic.segment.bytes", "1048576");
@@ -51,7 +51,7 @@ async fn a_topic_of_few_keys_stays_small_for_ever() {
             let batch = Bytes::from(batch.build().unwrap());
             assert_eq!(node.produce("t", 0, batch).await.error_code, 0);
         }
-        // The active segment is never cleaned, and the last that was closed may not be worth it.
+        // The active segment is never cleaned, and the last closed one may be below the dirty ratio.
         until_small(&node, OFFSETS_TOPIC, 2 * MIB + MIB / 2).await;
         until_small(&node, "t", 2 * MIB + MIB / 2).await;
     }

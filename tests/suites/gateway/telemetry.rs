@@ -42,7 +42,7 @@ async fn alter(c: &mut RawConnection, name: &str, configs: &[(&str, Option<&str>
     ErrorCode::from_code(answer.responses[0].error_code)
 }
 
-/// What is set, or would hold, for a subscription.
+/// A subscription's configs, including defaults.
 async fn described(c: &mut RawConnection, name: &str) -> Vec<(String, String, i8)> {
     let resource = DescribeConfigsResource {
         resource_type: CLIENT_METRICS,
@@ -129,7 +129,7 @@ async fn a_subscription_brings_clients_metrics_to_the_console() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_console_counts_a_slow_write_beside_the_requests() {
+async fn the_console_counts_slow_writes_as_well_as_requests() {
     let node = Node::builder().console(0).start().await.unwrap();
     let dir = node.gateway().node.logs.directories().next().unwrap();
     dir.stalls().note(Duration::ZERO, Duration::from_secs(1));
@@ -140,7 +140,7 @@ async fn the_console_counts_a_slow_write_beside_the_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn resources_are_listed_by_kind_and_go_with_their_last_setting() {
+async fn resources_are_listed_by_kind_until_their_last_setting_is_removed() {
     let node = odeon_tests::TestNode::start().await;
     node.create_topic("t", 1, &[]).await;
     let mut c = node.connect().await;

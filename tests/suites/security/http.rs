@@ -245,7 +245,7 @@ async fn acls_decide_and_denials_are_audited() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn metrics_can_be_opened_alone_and_anonymous_clients_obey_acls() {
+async fn metrics_can_be_opened_alone_and_acls_apply_to_anonymous_clients() {
     let open = |builder: NodeBuilder| console(builder.set("odeon.http.metrics.open", "true"));
     let (node, http) = open(builder("SASL_PLAINTEXT")).await;
     assert_eq!(statuses(&http).await, [200, 401, 200, 401, 401, 401]);

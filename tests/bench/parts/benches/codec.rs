@@ -1,4 +1,4 @@
-//! Frames: from bytes to a request and from an answer to bytes.
+//! Decoding request frames and encoding responses.
 
 use std::hint::black_box;
 

@@ -9,10 +9,10 @@ use odeon_log::{Lease, Log, LogConfig, LogManager, LogWriter, ManagerConfig};
 use odeon_model::{TopicPartition, Uuid};
 use odeon_records::{BatchBuilder, Compression};
 
-/// A batch of so many records of so many bytes, of which half is random.
+/// A batch of `records` records of `size_bytes` each. Half of the bytes are random.
 ///
 /// # Panics
-/// No records.
+/// If `records` is 0.
 #[must_use]
 pub fn batch(records: usize, size_bytes: usize, codec: Compression) -> Bytes {
     let mut state = 0x4f64_656f_6e00_0001_u64;
@@ -34,7 +34,7 @@ pub fn batch(records: usize, size_bytes: usize, codec: Compression) -> Bytes {
 /// Opens the logs in a directory.
 ///
 /// # Panics
-/// It cannot be done.
+/// If that fails.
 #[must_use]
 pub fn open(dir: &Path) -> LogManager {
     let config = ManagerConfig {
@@ -52,10 +52,10 @@ pub fn open(dir: &Path) -> LogManager {
     manager.expect("the directory is usable")
 }
 
-/// A new log, and its writer.
+/// Creates a log, and returns it with its writer.
 ///
 /// # Panics
-/// It cannot be made.
+/// If that fails.
 #[must_use]
 pub fn log(manager: &LogManager) -> (Log, LogWriter) {
     let partition = TopicPartition::new("parts", 0);

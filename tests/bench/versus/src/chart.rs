@@ -1,4 +1,4 @@
-//! The table as a picture: for each line three bars, Odeon's figure over Kafka's.
+//! Draws the table as a chart. Each row has three bars with the ratios of Odeon's figures to Kafka's.
 
 use std::io::stdin;
 

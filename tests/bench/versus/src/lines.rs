@@ -1,4 +1,4 @@
-//! What the pictures share: an SVG on standard output, and panels of lines with their legend.
+//! The code that all charts share: an SVG on standard output, and line panels with a legend.
 
 use std::ops::Range;
 
@@ -10,12 +10,12 @@ use crate::Result;
 
 pub(crate) type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
-/// A name, a color and where the line goes.
+/// A line's name, color and points.
 pub(crate) type Line = (&'static str, RGBColor, Vec<(f64, f64)>);
 
 const SHADE: RGBColor = RGBColor(232, 232, 232);
 
-/// Prints a picture.
+/// Prints a chart as SVG.
 pub(crate) fn picture(size: (u32, u32), draw: impl FnOnce(&Area<'_>) -> Result<()>) -> Result<()> {
     let mut svg = String::new();
     {

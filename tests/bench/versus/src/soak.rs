@@ -17,7 +17,7 @@ struct Span {
     /// p50, p99, p99.9, and the disk's mean.
     latencies_ms: [Option<f64>; 4],
     resident_mb: f64,
-    /// Whether somebody read cold data meanwhile.
+    /// Whether a consumer read cold data during the span.
     reads: bool,
 }
 

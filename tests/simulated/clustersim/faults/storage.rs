@@ -22,7 +22,7 @@ use crate::clustersim::{Place, World};
 
 /// The longest delay between two starts. A rollback is safe only if the voters wait for longer than this.
 const START_DELAY_MAX_MS: u64 = 4_000;
-/// How long a node with a hanging disk may hold up its partitions or the metadata.
+/// How long a node with a hanging disk may block its partitions or the metadata.
 const HANG_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn shuffled_nodes(world: &World) -> Vec<NodeId> {

@@ -1,4 +1,4 @@
-//! What a producer sent one after the other lies one behind the other, each record once.
+//! Each producer's records are in the log in the order of sending, and each only once.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Members of a classic group: they join, share the partitions out, keep their place by heartbeats, commit
-//! offsets of what is theirs, and now and then leave, or die without a word.
+//! Members of a classic group. They join, assign the partitions, send heartbeats and commit offsets. Occasionally one
+//! leaves, or crashes without leaving.
 
 use bytes::Bytes;
 use odeon_actors::coordinators::coordinator_for;
@@ -13,22 +13,22 @@ use crate::clustersim::invariants;
 /// The group of all members.
 pub(super) const GROUP: &str = "crew";
 
-/// A member's place in a generation.
+/// A member's state in a generation.
 struct Membership {
     coordinator: NodeId,
     generation: i32,
-    /// The numbers of its partitions.
+    /// The indexes of its partitions.
     owns: Vec<usize>,
 }
 
-/// How a member goes.
+/// How a member departs from its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Farewell {
     Leaves,
     Dies,
 }
 
-/// Whether a member goes now; none does any more once everything was made good.
+/// Decides at random whether a member departs now. None does after the cluster has healed.
 pub(super) fn farewell(world: &World) -> Option<Farewell> {
     let farewell = match world.rng.below(30) {
         0 => Some(Farewell::Leaves),
@@ -38,7 +38,7 @@ pub(super) fn farewell(world: &World) -> Option<Farewell> {
     farewell.filter(|_| !world.known().is_healed)
 }
 
-/// Lives as a member of the group.
+/// Runs a member, which rejoins after each departure.
 pub(super) async fn take_part(world: World, number: usize) {
     let name = format!("member-{number}");
     world.known().progresses(&name);
@@ -74,7 +74,7 @@ pub(super) async fn take_part(world: World, number: usize) {
     }
 }
 
-/// Joins and syncs, unless something has to be tried again.
+/// Joins and syncs. Returns `None` if the member must retry.
 async fn join(world: &World, client: &mut ClusterClient, id: &mut String) -> Option<Membership> {
     let via = any_node(world)?;
     world.known().counts.operations += 3;
@@ -108,14 +108,13 @@ async fn join(world: &World, client: &mut ClusterClient, id: &mut String) -> Opt
     Some(Membership { coordinator, generation, owns })
 }
 
-/// What the leader of a generation gives to a member by its number: the numbers of its partitions.
+/// The assignment that the group's leader gives to the member with this number: the indexes of its partitions.
 fn share(number: usize, members: usize, partitions: usize) -> Bytes {
     let own = (0..partitions).filter(|place| place % members == number);
     own.map(|place| place as u8).collect::<Vec<u8>>().into()
 }
 
-/// A heartbeat, and a commit for one of its partitions; whether the member still belongs to the
-/// generation, as far as it knows.
+/// Sends a heartbeat, and commits for one of the member's partitions. Returns whether both succeeded.
 async fn stay(
     world: &World,
     client: &mut ClusterClient,
@@ -133,8 +132,8 @@ async fn stay(
     commit_own(world, client, coordinator, (GROUP, member), &membership.owns).await
 }
 
-/// A member, by its id and its generation or epoch, commits an offset for one of its partitions; whether it
-/// may.
+/// Commits an offset for one of a member's partitions, with its id and its generation or epoch. Returns `false` if the
+/// commit fails.
 pub(super) async fn commit_own(
     world: &World,
     client: &mut ClusterClient,

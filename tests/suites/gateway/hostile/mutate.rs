@@ -1,4 +1,4 @@
-//! From a valid request to one that wants to do harm.
+//! Mutates valid requests into malformed ones.
 
 use odeon_kernel::Rng;
 
@@ -15,7 +15,7 @@ fn at(rng: &mut Rng, len: usize) -> usize {
     usize::try_from(rng.below(len.max(1) as u64)).unwrap_or(0)
 }
 
-/// The next frame, with a length that tells the truth in most cases.
+/// The next frame. Its declared length is usually correct.
 pub(super) fn frame(rng: &mut Rng, samples: &[Sample]) -> Vec<u8> {
     let sample = &samples[at(rng, samples.len())];
     let mut frame = sample.frame.clone();
@@ -48,7 +48,7 @@ fn garbage(rng: &mut Rng, frame: &mut Vec<u8>) {
     frame.extend((0..more).map(|_| rng.next_u64() as u8));
 }
 
-/// A few bits turned over.
+/// Flips a few bits.
 fn flip(rng: &mut Rng, frame: &mut [u8]) {
     for _ in 0..=rng.below(6) {
         let index = 4 + at(rng, frame.len() - 4);
@@ -56,7 +56,7 @@ fn flip(rng: &mut Rng, frame: &mut [u8]) {
     }
 }
 
-/// Four bytes replaced by a number that is hard to bear, where a length may stand.
+/// Replaces four bytes, which may be a length, with an extreme number.
 fn number(rng: &mut Rng, frame: &mut [u8]) {
     for _ in 0..=rng.below(2) {
         let index = HEAD_BYTES + at(rng, frame.len().saturating_sub(HEAD_BYTES + 4));
@@ -106,7 +106,7 @@ fn splice(rng: &mut Rng, frame: &mut Vec<u8>, samples: &[Sample]) {
     frame.extend(other.iter().skip(from));
 }
 
-/// A frame whose length is not the truth: huge, negative, more than follows, or followed by noise.
+/// A frame with a wrong length: huge, negative, longer than its bytes, or followed by noise.
 fn lie(rng: &mut Rng, mut frame: Vec<u8>) -> Vec<u8> {
     let announced = match rng.below(5) {
         0 => i32::MAX,

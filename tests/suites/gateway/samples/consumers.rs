@@ -1,4 +1,4 @@
-//! What is about groups under the consumer protocol.
+//! Sample requests for groups with the consumer protocol.
 
 use odeon_protocol::messages as m;
 

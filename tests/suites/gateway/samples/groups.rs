@@ -80,7 +80,7 @@ pub(super) fn commit(world: &World, version: i16, label: &str) -> m::OffsetCommi
     }
 }
 
-/// What [`GROUP`] committed for the first partitions of the topic.
+/// Fetches the offsets of [`GROUP`] for the first partitions of the topic.
 fn offset_fetch(world: &World, version: i16, label: &str) -> m::OffsetFetchRequest {
     let (name, topic_id) = name_and_id(world, version >= 10, label);
     let partition_indexes = vec![0, 1];
@@ -103,7 +103,7 @@ fn offset_fetch(world: &World, version: i16, label: &str) -> m::OffsetFetchReque
     m::OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() }
 }
 
-/// Everything that [`GROUP`] committed.
+/// Fetches all offsets of [`GROUP`].
 pub fn all_offsets(version: i16) -> m::OffsetFetchRequest {
     if version < 8 {
         let group_id = GROUP.to_owned();
@@ -114,7 +114,7 @@ pub fn all_offsets(version: i16) -> m::OffsetFetchRequest {
     m::OffsetFetchRequest { groups: vec![group], ..Default::default() }
 }
 
-/// A join of a group of one; `member` empty for a first time.
+/// Joins a group of one member. `member` is empty in the first request.
 pub(super) fn join(version: i16, group: &str, member: &str) -> m::JoinGroupRequest {
     let metadata = Bytes::from_static(b"subscription");
     m::JoinGroupRequest {
@@ -186,7 +186,7 @@ pub fn commit_sensible(world: &World, version: i16) -> m::OffsetCommitRequest {
     commit(world, version, "sensible")
 }
 
-/// What [`GROUP`] committed for the first partitions.
+/// Fetches the offsets of [`GROUP`] for the first partitions.
 pub fn fetch_committed(world: &World, version: i16) -> m::OffsetFetchRequest {
     offset_fetch(world, version, "sensible")
 }
