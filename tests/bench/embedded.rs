@@ -47,7 +47,7 @@ fn resident_kb() -> Result<i64> {
 }
 
 /// This process's CPU time so far.
-fn processor_time() -> Result<Duration> {
+fn cpu_time() -> Result<Duration> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     // User and system time, in ticks, are the 12th and 13th fields after the name, which may contain anything.
     let (_, fields) = stat.rsplit_once(')').ok_or("no times")?;
@@ -112,9 +112,9 @@ async fn paths() -> Result<()> {
 
 /// The rate and the CPU time of `work`, which moves all records.
 async fn measured(work: impl Future<Output = Result<()>>) -> Result<String> {
-    let (begun, before) = (Instant::now(), processor_time()?);
+    let (begun, before) = (Instant::now(), cpu_time()?);
     work.await?;
-    let (elapsed, used) = (begun.elapsed(), processor_time()? - before);
+    let (elapsed, used) = (begun.elapsed(), cpu_time()? - before);
     let rate = RECORDS as f64 / elapsed.as_secs_f64();
     let each_us = used.as_secs_f64() * 1e6 / RECORDS as f64;
     Ok(format!("{rate:>12.0}{each_us:>12.2}"))

@@ -99,7 +99,7 @@ enum Plant {
 
 /// Runs a seed. With `record`, the outcome contains its history.
 fn run(seed: u64, record: bool, planted: Option<Plant>, suite: Suite) -> Outcome {
-    let _planted = match planted {
+    let _injected = match planted {
         Some(Plant::Bug(bug)) => Some(sim::plant(bug)),
         _ => None,
     };

@@ -131,10 +131,10 @@ impl Client {
     async fn ask(&mut self, frame: &[u8]) -> Bytes {
         self.0.write_all(frame).await.expect("the node serves");
         let length = self.0.read_i32().await.expect("the node answers");
-        let mut answer = vec![0; usize::try_from(length).expect("a length")];
-        let read = self.0.read_exact(&mut answer).await;
+        let mut response = vec![0; usize::try_from(length).expect("a length")];
+        let read = self.0.read_exact(&mut response).await;
         read.expect("a whole answer");
-        answer.into()
+        response.into()
     }
 
     /// Creates the topic, and produces until every partition has accepted a batch.
@@ -145,10 +145,10 @@ impl Client {
         self.ask(&frame_of(1, 7, &create)).await;
         let frame = frame_of(1, 9, &produced(path));
         for _ in 0..100 {
-            let answer = self.ask(&frame).await;
-            let answer = decode_response::<ProduceRequest>(answer, 9);
-            let (_, answer) = answer.expect("an answer");
-            let partitions = &answer.responses[0].partition_responses;
+            let response = self.ask(&frame).await;
+            let response = decode_response::<ProduceRequest>(response, 9);
+            let (_, response) = response.expect("an answer");
+            let partitions = &response.responses[0].partition_responses;
             if partitions.iter().all(|partition| partition.error_code == 0) {
                 return;
             }

@@ -173,7 +173,7 @@ fn injected_bugs_are_found() {
     for (bug, symptom) in
         [(Bug::UnconditionalAppend, "two schemas"), (Bug::UnconfirmedLeader, "got 404")]
     {
-        let _planted = plant(bug);
+        let _injected = plant(bug);
         let found =
             (0..20).find_map(|seed| run_seed(seed).err().filter(|error| error.contains(symptom)));
         assert!(found.is_some(), "no seed finds {bug:?}");

@@ -94,7 +94,7 @@ fn a_topic_of_another_log_directory_is_served_with_its_records_and_its_groups() 
 }
 
 /// The entries of a log directory whose names end with `end`.
-fn folders(data: &Path, end: &str) -> Vec<PathBuf> {
+fn directories(data: &Path, end: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(data).unwrap();
     entries
         .map(|entry| entry.unwrap().path())
@@ -122,7 +122,7 @@ fn stray_logs_are_renamed_and_kept_until_they_are_adopted() {
     node.start_again();
     // Strays are renamed before any partition has a leader, so a successful read means that this has happened.
     assert_eq!(records(&node, "orders"), before);
-    let ghosts = folders(&data, "-stray");
+    let ghosts = directories(&data, "-stray");
     assert_eq!(ghosts.len(), 1, "{ghosts:?}");
     ok("topic delete orders", &["-b", &at], "");
     ok("topic create orders --partitions 1", &["-b", &at], "");
@@ -133,12 +133,12 @@ fn stray_logs_are_renamed_and_kept_until_they_are_adopted() {
     copy(&node.home().join("kept"), &data.join("orders-0"));
     node.start_again();
     assert_eq!(records(&node, "orders").len(), 0, "not the older topic's");
-    assert_eq!(folders(&data, "-stray").len(), 2);
+    assert_eq!(directories(&data, "-stray").len(), 2);
     node.stop("TERM");
 
     let ghost = path(&ghosts[0]);
     ok("topic adopt --move", &[ghost, "--data", path(&data)], "");
-    assert_eq!(folders(&data, "-stray").len(), 1);
+    assert_eq!(directories(&data, "-stray").len(), 1);
     node.start_again();
     let ghost: Vec<_> = before.iter().map(|line| line.replace("\"orders\"", "\"ghost\"")).collect();
     assert_eq!(records(&node, "ghost"), ghost);
@@ -152,22 +152,22 @@ fn dump_log_prints_files_and_fails_on_corruption() {
     ok("produce orders -K : -z zstd", &["-b", &at], "k:first\nk:second\n");
     ok("consume orders -g readers --from beginning -n 2", &["-b", &at], "");
     node.stop("TERM");
-    let folder = node.data().join("orders-0");
-    let text = ok("dump-log --deep", &[path(&folder)], "");
+    let directory = node.data().join("orders-0");
+    let text = ok("dump-log --deep", &[path(&directory)], "");
     assert!(text.contains("compresscodec: zstd"), "{text}");
     assert!(text.contains("key: k payload: second"), "{text}");
     assert!(text.contains("topicId: "), "{text}");
-    let groups = folders(&node.data(), "");
-    let groups = groups.iter().filter(|folder| path(folder).contains("__consumer_offsets-"));
-    let said: String =
-        groups.map(|folder| ok("dump-log --offsets-decoder", &[path(folder)], "")).collect();
-    assert!(said.contains("group=readers orders-0: offset=2"), "{said}");
+    let groups = directories(&node.data(), "");
+    let groups = groups.iter().filter(|directory| path(directory).contains("__consumer_offsets-"));
+    let printed: String =
+        groups.map(|directory| ok("dump-log --offsets-decoder", &[path(directory)], "")).collect();
+    assert!(printed.contains("group=readers orders-0: offset=2"), "{printed}");
 
-    let segment = folder.join("00000000000000000000.log");
+    let segment = directory.join("00000000000000000000.log");
     let mut bytes = std::fs::read(&segment).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     std::fs::write(&segment, bytes).unwrap();
-    let damaged = fails("dump-log", &[path(&folder)]);
+    let damaged = fails("dump-log", &[path(&directory)]);
     assert!(damaged.contains("1 fault in"), "{damaged}");
     let unknown = fails("dump-log", &[path(&node.home().join("node.log"))]);
     assert!(unknown.contains("is not a known type of log file"), "{unknown}");

@@ -175,9 +175,9 @@ fn errors_are_clear_and_have_their_exit_codes() {
     let long = shell.run("produce t --max-record-bytes 10", "0123456789\n0123456789a\n");
     assert_eq!(long.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&long.stderr).contains("line 2"));
-    let nobody = odeon(&["topic", "list", "-b", "127.0.0.1:1"], "");
-    assert_eq!(nobody.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&nobody.stderr).contains("127.0.0.1:1"));
+    let no_broker = odeon(&["topic", "list", "-b", "127.0.0.1:1"], "");
+    assert_eq!(no_broker.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&no_broker.stderr).contains("127.0.0.1:1"));
     for line in [
         "--set num.partitions=x",
         "--config /does/not/exist",
@@ -259,13 +259,13 @@ fn an_actor_is_killed_by_its_path_where_the_node_allows_it() {
     };
     let kill = |console: &str, path: &str| {
         let output = odeon(&["node", "kill-actor", path, "--console", console], "");
-        let told = [output.stdout, output.stderr].concat();
-        (output.status.code(), String::from_utf8(told).unwrap())
+        let printed = [output.stdout, output.stderr].concat();
+        (output.status.code(), String::from_utf8(printed).unwrap())
     };
     let (mut child, console, _) = start(&[]);
-    let (code, told) = kill(&console, "Roles/ClusterController");
-    assert_eq!(code, Some(1), "{told}");
-    assert!(told.contains("odeon.developer.kill.actors"), "{told}");
+    let (code, printed) = kill(&console, "Roles/ClusterController");
+    assert_eq!(code, Some(1), "{printed}");
+    assert!(printed.contains("odeon.developer.kill.actors"), "{printed}");
     signal(&child, "TERM");
     assert!(child.wait().unwrap().success());
 
@@ -285,13 +285,13 @@ fn an_actor_is_killed_by_its_path_where_the_node_allows_it() {
     };
     run("topic create t --partitions 1");
     let before = restarts();
-    let (code, told) = kill(&console, "Roles/Broker/Replicas/t-1");
-    assert_eq!(code, Some(1), "{told}");
-    assert!(told.contains("no actor 't-1' in Replicas; its children: t-0"), "{told}");
+    let (code, printed) = kill(&console, "Roles/Broker/Replicas/t-1");
+    assert_eq!(code, Some(1), "{printed}");
+    assert!(printed.contains("no actor 't-1' in Replicas; its children: t-0"), "{printed}");
     assert_eq!(restarts(), before);
     for path in ["Roles/Broker/Replicas/t-0", "Roles/ClusterController"] {
-        let (code, told) = kill(&console, path);
-        assert_eq!((code, told), (Some(0), format!("killed {path}\n")));
+        let (code, printed) = kill(&console, path);
+        assert_eq!((code, printed), (Some(0), format!("killed {path}\n")));
     }
     run("produce t");
     assert_eq!(restarts(), before + 2);

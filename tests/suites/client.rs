@@ -24,7 +24,7 @@ mod steering;
 mod transactions;
 
 /// The limit for any single wait.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const PROTOCOLS: [GroupProtocol; 3] =
     [GroupProtocol::Classic, GroupProtocol::Cooperative, GroupProtocol::Consumer];
 
@@ -90,7 +90,7 @@ fn is_local() -> bool {
 }
 
 /// Runs all of this module's tests in a child process with the variable set, and returns the output.
-fn once_more(variable: &str, value: &str) -> String {
+fn rerun_with(variable: &str, value: &str) -> String {
     let others = ["ODEON_BOOTSTRAP", "ODEON_LOCAL", "ODEON_CUTS"];
     if others.iter().any(|other| std::env::var_os(other).is_some()) {
         return String::new();
@@ -101,20 +101,20 @@ fn once_more(variable: &str, value: &str) -> String {
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let said = String::from_utf8_lossy(&output.stderr);
+    let printed = String::from_utf8_lossy(&output.stderr);
     let is_done = output.status.success() && text.contains("client::groups::");
-    assert!(is_done, "{text}{said}");
+    assert!(is_done, "{text}{printed}");
     text
 }
 
 #[test]
 fn all_client_tests_pass_without_a_socket() {
-    once_more("ODEON_LOCAL", "1");
+    rerun_with("ODEON_LOCAL", "1");
 }
 
 #[test]
 fn all_client_tests_pass_over_connections_that_drop_and_stall() {
-    let text = once_more("ODEON_CUTS", "1");
+    let text = rerun_with("ODEON_CUTS", "1");
     let cuts = text.split(CUTS).skip(1);
     let cuts = cuts.filter_map(|after| after.lines().next()?.parse::<usize>().ok());
     assert!(text.is_empty() || cuts.sum::<usize>() > 20, "{text}");
@@ -178,13 +178,13 @@ fn reader(client: &Client, topic: &str, partitions: i32) -> Consumer {
 async fn next(consumer: &mut Consumer) -> Vec<ConsumedRecord> {
     let some = async {
         loop {
-            let records = consumer.poll(PATIENCE).await.unwrap();
+            let records = consumer.poll(TIMEOUT).await.unwrap();
             if !records.is_empty() {
                 return records;
             }
         }
     };
-    let next = tokio::time::timeout(PATIENCE, some).await;
+    let next = tokio::time::timeout(TIMEOUT, some).await;
     next.expect("there are more records")
 }
 
@@ -212,8 +212,8 @@ async fn a_custom_partitioner_is_used_for_records_without_a_partition() {
     {
         assert_eq!(producer.send(record).await.unwrap().partition, expected);
     }
-    let refused = producer.send(record("5")).await.unwrap_err();
-    let text = refused.to_string();
+    let rejected = producer.send(record("5")).await.unwrap_err();
+    let text = rejected.to_string();
     assert!(text.contains("has partitions 0 to 4"), "{text}");
     producer.close().await;
 }

@@ -61,17 +61,17 @@ impl Api {
     }
 
     /// Waits until the details of a connector meet the condition, and returns them.
-    async fn until(&self, name: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+    async fn until(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Value {
         until(async || {
             let details = self.get(&format!("/odeon/connectors/{name}")).await;
-            if wanted(&details) { Ok(details) } else { Err(details) }
+            if condition(&details) { Ok(details) } else { Err(details) }
         })
         .await
     }
 
     /// The same for its first task.
-    async fn until_task(&self, name: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-        self.until(name, |details| wanted(&details["tasks"][0])).await["tasks"][0].take()
+    async fn until_task(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Value {
+        self.until(name, |details| condition(&details["tasks"][0])).await["tasks"][0].take()
     }
 }
 

@@ -147,20 +147,20 @@ async fn next<T>(seen: &mut mpsc::UnboundedReceiver<T>) -> T {
 async fn a_restarted_actor_resumes_after_the_last_acknowledged_batch() {
     let (_node, client) = start().await;
     write(&client, 0..20).await;
-    let (told, mut seen) = mpsc::unbounded_channel();
-    let first = Counter { seen: told.clone(), poison: 7 };
-    let (_, life) = Actor::spawn(None, first, client.clone()).await.unwrap();
+    let (report, mut seen) = mpsc::unbounded_channel();
+    let first = Counter { seen: report.clone(), poison: 7 };
+    let (_, task) = Actor::spawn(None, first, client.clone()).await.unwrap();
     for expected in 0..7 {
         assert_eq!(next(&mut seen).await, expected);
     }
-    life.await.unwrap();
-    let second = Counter { seen: told, poison: -1 };
-    let (actor, life) = Actor::spawn(None, second, client.clone()).await.unwrap();
+    task.await.unwrap();
+    let second = Counter { seen: report, poison: -1 };
+    let (actor, task) = Actor::spawn(None, second, client.clone()).await.unwrap();
     for expected in 7..20 {
         assert_eq!(next(&mut seen).await, expected);
     }
     actor.stop(None);
-    life.await.unwrap();
+    task.await.unwrap();
 }
 
 /// An actor of a service that is made with actix.
@@ -188,8 +188,8 @@ fn an_actix_actor_commits_by_returning() {
     actix::System::new().block_on(async {
         let client = Client::connect(&node.bootstrap()).await.unwrap();
         write(&client, 0..5).await;
-        let (told, mut seen) = mpsc::unbounded_channel();
-        let ledger = actix::Actor::start(Ledger(told));
+        let (report, mut seen) = mpsc::unbounded_channel();
+        let ledger = actix::Actor::start(Ledger(report));
         let delivery = client.deliver(config("ledgers"), ledger.recipient());
         for expected in 0..5 {
             assert_eq!(next(&mut seen).await, expected);
@@ -202,15 +202,15 @@ fn an_actix_actor_commits_by_returning() {
 /// Acknowledges a batch only when it is notified.
 struct Slow {
     seen: mpsc::UnboundedSender<i64>,
-    may_go_on: Arc<tokio::sync::Notify>,
+    may_continue: Arc<tokio::sync::Notify>,
 }
 
 impl odeon_client::Recipient for Slow {
     fn deliver(&self, batch: Batch) -> impl Future<Output = bool> + Send + 'static {
-        let (seen, may_go_on) = (self.seen.clone(), self.may_go_on.clone());
+        let (seen, may_continue) = (self.seen.clone(), self.may_continue.clone());
         seen.send(batch.records[0].offset).unwrap();
         async move {
-            may_go_on.notified().await;
+            may_continue.notified().await;
             true
         }
     }
@@ -220,9 +220,9 @@ impl odeon_client::Recipient for Slow {
 async fn unacknowledged_batches_of_an_actor_are_limited() {
     let (_node, client) = start().await;
     write(&client, 0..20).await;
-    let (told, mut seen) = mpsc::unbounded_channel();
-    let may_go_on = Arc::new(tokio::sync::Notify::new());
-    let slow = Slow { seen: told, may_go_on: may_go_on.clone() };
+    let (report, mut seen) = mpsc::unbounded_channel();
+    let may_continue = Arc::new(tokio::sync::Notify::new());
+    let slow = Slow { seen: report, may_continue: may_continue.clone() };
     let delivery = client.deliver(config("slow"), slow);
     for expected in 0..4 {
         assert_eq!(next(&mut seen).await, expected);
@@ -230,16 +230,16 @@ async fn unacknowledged_batches_of_an_actor_are_limited() {
     assert_eq!(committed(&client, "slow").await, 0, "where it begins");
     assert!(seen.try_recv().is_err());
     // Each acknowledgement allows one more batch.
-    may_go_on.notify_one();
+    may_continue.notify_one();
     assert_eq!(next(&mut seen).await, 4);
     assert!(seen.try_recv().is_err());
     drop(delivery);
 }
 
 /// Reports each batch's first offset, and rejects the batch.
-struct Refusing(mpsc::UnboundedSender<i64>);
+struct Rejecting(mpsc::UnboundedSender<i64>);
 
-impl odeon_client::Recipient for Refusing {
+impl odeon_client::Recipient for Rejecting {
     fn deliver(&self, batch: Batch) -> impl Future<Output = bool> + Send + 'static {
         self.0.send(batch.records[0].offset).unwrap();
         async { false }
@@ -252,10 +252,10 @@ async fn an_unacknowledged_batch_is_redelivered_in_a_group_that_started_at_the_e
     write(&client, 0..3).await;
     let mut config = config("latest");
     config.consumer.reset = OffsetReset::Latest;
-    let (told, mut seen) = mpsc::unbounded_channel();
-    let refusing = client.deliver(config.clone(), Refusing(told));
+    let (report, mut seen) = mpsc::unbounded_channel();
+    let rejecting = client.deliver(config.clone(), Rejecting(report));
     // Only records written after the group has found the log's end are delivered.
-    let refused = async {
+    let rejected = async {
         loop {
             write(&client, 0..1).await;
             if let Ok(offset) = seen.try_recv() {
@@ -263,11 +263,11 @@ async fn an_unacknowledged_batch_is_redelivered_in_a_group_that_started_at_the_e
             }
         }
     };
-    let refused = tokio::time::timeout(TIMEOUT, refused).await.unwrap();
-    refusing.stop().await;
-    let (told, mut seen) = mpsc::unbounded_channel();
-    let quick = client.deliver(config, Quick { name: 0, seen: told });
-    assert_eq!(next(&mut seen).await.2, refused);
+    let rejected = tokio::time::timeout(TIMEOUT, rejected).await.unwrap();
+    rejecting.stop().await;
+    let (report, mut seen) = mpsc::unbounded_channel();
+    let quick = client.deliver(config, Quick { name: 0, seen: report });
+    assert_eq!(next(&mut seen).await.2, rejected);
     quick.stop().await;
 }
 
@@ -291,9 +291,9 @@ async fn no_batch_exceeds_max_records() {
         producer.enqueue(Record::to(TOPIC).value("x")).await.unwrap();
     }
     producer.close().await;
-    let (told, mut seen) = mpsc::unbounded_channel();
+    let (report, mut seen) = mpsc::unbounded_channel();
     let config = DeliveryConfig { max_records: 4, ..config("few") };
-    let delivery = client.deliver(config, Measuring(told));
+    let delivery = client.deliver(config, Measuring(report));
     let sizes = [next(&mut seen).await, next(&mut seen).await, next(&mut seen).await];
     assert_eq!(sizes, [4, 4, 2]);
     delivery.stop().await;
@@ -309,8 +309,8 @@ struct Quick {
 impl odeon_client::Recipient for Quick {
     fn deliver(&self, batch: Batch) -> impl Future<Output = bool> + Send + 'static {
         for record in batch.records {
-            let told = (self.name, record.partition, record.offset);
-            self.seen.send(told).unwrap();
+            let report = (self.name, record.partition, record.offset);
+            self.seen.send(report).unwrap();
         }
         async { true }
     }
@@ -322,12 +322,12 @@ async fn a_rebalance_delivers_no_record_twice() {
         let (_node, client) = start().await;
         let topic = NewTopic { partitions: Some(2), ..NewTopic::named(TOPIC) };
         client.admin().create_topics(&[topic], false).await.unwrap();
-        let (told, mut seen) = mpsc::unbounded_channel();
+        let (report, mut seen) = mpsc::unbounded_channel();
         let start = |name| {
             let mut config = config("two");
             config.group.protocol = protocol;
             config.group.heartbeat_interval = Duration::from_millis(100);
-            let seen = told.clone();
+            let seen = report.clone();
             client.deliver(config, Quick { name, seen })
         };
         let producer = client.producer(Default::default()).unwrap();

@@ -94,13 +94,13 @@ async fn an_in_process_client_is_subject_to_authorization_and_size_limits() {
             ..Default::default()
         });
         let producer = producer.unwrap();
-        let refused = producer.send(Record::to("orders").value("x")).await;
-        let code = refused.unwrap_err().code();
+        let rejected = producer.send(Record::to("orders").value("x")).await;
+        let code = rejected.unwrap_err().code();
         assert_eq!(code, Some(ErrorCode::TopicAuthorizationFailed));
         // The node closes the connection at each attempt.
         let large = Record::to("orders").value(vec![b'x'; 2_000]);
-        let refused = producer.send(large).await.unwrap_err();
-        assert!(matches!(refused, ClientError::Expired { .. }), "{refused}");
+        let rejected = producer.send(large).await.unwrap_err();
+        assert!(matches!(rejected, ClientError::Expired { .. }), "{rejected}");
     }
     node.stop().await;
 }
@@ -152,12 +152,12 @@ async fn starting_a_cluster_fails_if_one_node_cannot_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_rejects_the_data_directory_of_a_cluster_member() {
-    let folder = tempfile::tempdir().unwrap();
-    let builder = || Node::builder().data(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let builder = || Node::builder().data(directory.path());
     for node in builder().start_cluster(3).await.unwrap() {
         node.abandon().await;
     }
-    let alone = Node::builder().data(folder.path().join("node-1"));
+    let alone = Node::builder().data(directory.path().join("node-1"));
     let error = alone.start().await.unwrap_err().to_string();
     assert!(error.contains("other voters [2, 3]"), "{error}");
 }
@@ -175,13 +175,13 @@ async fn a_node_with_full_storage_rejects_records_until_space_is_freed() {
     let producer = producer.unwrap();
     // The small records fill the space that the large ones leave.
     for size_bytes in [500_000, 1_000] {
-        let refused = loop {
+        let rejected = loop {
             let record = Record::to("large").value(vec![b'x'; size_bytes]);
-            if let Err(refused) = producer.send(record).await {
-                break refused.to_string();
+            if let Err(rejected) = producer.send(record).await {
+                break rejected.to_string();
             }
         };
-        assert!(refused.contains("MB are free"), "{refused}");
+        assert!(rejected.contains("MB are free"), "{rejected}");
     }
     // Groups can still commit, and topics can be created and deleted.
     assert_eq!(read(&client, "large").await, [b'x'; 500_000]);
@@ -197,8 +197,8 @@ async fn a_node_with_full_storage_rejects_records_until_space_is_freed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_setting_that_is_not_valid_is_named() {
-    let refused = Node::builder().set("num.partitions", "many").start().await;
-    let text = refused.unwrap_err().to_string();
+    let rejected = Node::builder().set("num.partitions", "many").start().await;
+    let text = rejected.unwrap_err().to_string();
     assert!(text.contains("num.partitions"), "{text}");
 }
 

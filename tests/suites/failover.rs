@@ -68,7 +68,7 @@ async fn create(client: &Client, partitions: i32, spare: i32) {
 }
 
 /// Waits until all replicas are in sync and one node leads all partitions, and returns that node.
-async fn whole(client: &Client) -> i32 {
+async fn until_in_sync(client: &Client) -> i32 {
     let all = async {
         loop {
             if let Ok(topics) = client.admin().describe_topics(&[TOPIC]).await
@@ -99,8 +99,8 @@ async fn controller(nodes: &Nodes) -> i32 {
         }],
         ..DescribeQuorumRequest::default()
     };
-    let answer = RawConnection::open(address).await.call(1, &request).await;
-    answer.topics[0].partitions[0].leader_id
+    let response = RawConnection::open(address).await.call(1, &request).await;
+    response.topics[0].partitions[0].leader_id
 }
 
 /// Sends a record to each of these partitions, and returns the times of the acknowledgements.
@@ -174,7 +174,7 @@ impl Bench {
             ..ProducerConfig::default()
         };
         let producer = client.producer(config).expect("a producer");
-        whole(&client).await;
+        until_in_sync(&client).await;
         Self {
             fault,
             partitions,
@@ -189,11 +189,11 @@ impl Bench {
     }
 
     async fn round(&mut self, round: u32) {
-        let victim = self.whole().await;
+        let victim = self.until_in_sync().await;
         send_all(&self.producer, 0..self.partitions + 1).await;
         let active = controller(&self.nodes).await;
         let struck = Instant::now();
-        self.nodes.hurt(victim, self.fault);
+        self.nodes.inject(victim, self.fault);
         let (probe, many) = tokio::join!(
             send_all(&self.producer, 0..1),
             send_all(&self.producer, 1..self.partitions + 1)
@@ -208,12 +208,12 @@ impl Bench {
         times.last_ms.push(last.as_millis());
         self.last = Some((struck, victim == active));
         eprintln!("round {round}: node {victim}, controller {active}: {probe:?}, {last:?}");
-        self.nodes.mend(victim, self.fault);
+        self.nodes.end_fault(victim, self.fault);
     }
 
     /// Waits until all replicas are in sync, and records the Java producer's longest gap. Returns the leader.
-    async fn whole(&mut self) -> i32 {
-        let leader = whole(&self.client).await;
+    async fn until_in_sync(&mut self) -> i32 {
+        let leader = until_in_sync(&self.client).await;
         if let (Some(java), Some((since, was_active))) = (&self.java, self.last.take())
             && let Some(silence) = java.longest_silence(since)
         {
@@ -227,7 +227,7 @@ impl Bench {
     }
 
     async fn end(mut self) {
-        self.whole().await;
+        self.until_in_sync().await;
         eprintln!("| victim | partition | rounds | p50 ms | p99 ms | worst ms |");
         self.leader.report("leader");
         self.both.report("leader and controller");

@@ -162,9 +162,9 @@ fn nodes_that_list_each_other_form_one_cluster_and_report_a_missing_quorum() {
     cluster.until_logged(3, "cannot reach [1, 2]");
     // The diagnosis has a time limit, which a busy machine can exceed.
     until(|| {
-        let said =
+        let printed =
             says(&cluster.address(3), &["topic", "create", "late", "--timeout", "1"]).unwrap_err();
-        said.contains("metadata quorum has no leader").then_some(()).ok_or(said)
+        printed.contains("metadata quorum has no leader").then_some(()).ok_or(printed)
     });
     cluster.start(1, BOTH, &ALL);
     cluster.until_ready();

@@ -193,10 +193,10 @@ fn a_cluster_node_on_a_public_address_needs_a_long_secret() {
         (&[short][..], "is 9 bytes long; it must be at least 16"),
     ];
     for (settings, reason) in cases {
-        let refused = cluster.nodes()[0].rival(false, settings);
-        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-        assert_eq!(refused.status.code(), Some(2), "{said}");
-        assert!(said.replace('\n', " ").contains(reason), "{said}");
+        let rejected = cluster.nodes()[0].rival(false, settings);
+        let printed = String::from_utf8_lossy(&rejected.stderr).into_owned();
+        assert_eq!(rejected.status.code(), Some(2), "{printed}");
+        assert!(printed.replace('\n', " ").contains(reason), "{printed}");
     }
 }
 
@@ -272,8 +272,8 @@ fn separate_controllers_and_brokers_form_a_cluster() {
         // On a busy machine the controllers may just be electing.
         match says(&brokers, &["cluster", "status"]) {
             Ok(status) => break status,
-            Err(said) if said.contains("NOT_LEADER_OR_FOLLOWER") => {}
-            Err(said) => panic!("{said}"),
+            Err(printed) if printed.contains("NOT_LEADER_OR_FOLLOWER") => {}
+            Err(printed) => panic!("{printed}"),
         }
     };
     assert_eq!(status["quorum"]["voters"], serde_json::json!([1, 2, 3]));
@@ -352,12 +352,12 @@ fn controllers_that_joined_by_themselves_find_each_other_after_all_were_down() {
     runtime.block_on(async { create(&at(&broker).await, "joined", 1).await });
     let begun = std::time::Instant::now();
     loop {
-        let said = says(&broker, &["cluster", "status"]);
-        let voters = said.as_ref().map(|status| &status["quorum"]["voters"]);
+        let printed = says(&broker, &["cluster", "status"]);
+        let voters = printed.as_ref().map(|status| &status["quorum"]["voters"]);
         if voters == Ok(&serde_json::json!([1, 2, 3])) {
             break;
         }
-        assert!(begun.elapsed() < Duration::from_secs(60), "{said:?}");
+        assert!(begun.elapsed() < Duration::from_secs(60), "{printed:?}");
     }
     drop(nodes);
     let _nodes: Vec<Process> = (1..=4).map(start).collect();

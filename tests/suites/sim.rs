@@ -37,7 +37,7 @@ mod tests;
 use client::{Client, Done, Stop};
 use end::End;
 use history::{History, digest_of};
-use known::{Counts, Known, Place};
+use known::{Counts, Known, PartitionKey};
 
 /// How often log starts and recovery points go to disk.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(800);
@@ -64,7 +64,7 @@ struct World {
 
 /// How an incarnation of the node ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Death {
+enum Ending {
     PowerCut,
     Kill,
     /// A clean shutdown, followed by power loss.
@@ -110,13 +110,13 @@ impl World {
     }
 
     /// A random partition of an existing topic.
-    fn any_place(&self) -> Option<Place> {
-        let there = self.known().there();
-        let places = there
+    fn any_partition(&self) -> Option<PartitionKey> {
+        let existing = self.known().existing();
+        let places = existing
             .into_iter()
             .flat_map(|(name, count)| (0..count).map(move |index| (name.clone(), index)));
-        let mut places: Vec<Place> = if self.hash_order {
-            let shuffled: std::collections::HashSet<Place> = places.collect();
+        let mut places: Vec<PartitionKey> = if self.hash_order {
+            let shuffled: std::collections::HashSet<PartitionKey> = places.collect();
             shuffled.into_iter().collect()
         } else {
             places.collect()
@@ -128,7 +128,7 @@ impl World {
     }
 
     /// Starts the node on the surviving data, checks that data, and runs the clients.
-    async fn live(self, end: End, for_a_while: Duration) -> Done<()> {
+    async fn run_node(self, end: End, duration: Duration) -> Done<()> {
         let seams = Seams {
             disk: Arc::new(self.disk.clone()),
             clock: Arc::new(self.clock.clone()),
@@ -139,12 +139,12 @@ impl World {
         let node = Box::pin(Node::start_on(seams, options())).await;
         let node = match node {
             Ok(node) => node,
-            Err(_) if end.has_come() => return Err(Stop::Gone),
+            Err(_) if end.is_reached() => return Err(Stop::Gone),
             Err(error) => return client::wrong(format!("the node does not start: {error}")),
         };
         let connect = |name| Client::connect(&node, name, &end, &self.history);
         check::check(&self, connect("checker")).await?;
-        let until = self.clock.monotonic() + for_a_while;
+        let until = self.clock.monotonic() + duration;
         let mut tasks = Vec::new();
         macro_rules! start {
             ($task:path, $name:literal $(, $argument:expr)*) => {{
@@ -164,55 +164,55 @@ impl World {
             task.await.expect("a client does not panic")?;
         }
         let clean = Box::pin(node.stop()).await;
-        if clean != 2 && !end.has_come() {
+        if clean != 2 && !end.is_reached() {
             return client::wrong(format!("only {clean} directories are clean after a stop"));
         }
         Ok(())
     }
 
     /// Runs one incarnation of the node.
-    fn one_life(&self, death: Death) -> Result<(), String> {
-        let operations = match (death, self.rng.below(4)) {
-            (Death::Stop, _) => u64::MAX,
+    fn run_incarnation(&self, ending: Ending) -> Result<(), String> {
+        let operations = match (ending, self.rng.below(4)) {
+            (Ending::Stop, _) => u64::MAX,
             (_, 0) => self.rng.below(300),
             _ => 200 + self.rng.below(1_500),
         };
         let end = End::at(operations);
-        let killed = (death == Death::Kill).then(|| self.disk.clone());
+        let killed = (ending == Ending::Kill).then(|| self.disk.clone());
         self.disk.set_hook(end.hook(self.history.clone(), killed));
-        let for_a_while = Duration::from_millis(500 + self.rng.below(2_500));
-        self.history.note(format!("begins to live until {death:?} at {operations}"));
-        let (world, life_end) = (self.clone(), end.clone());
+        let duration = Duration::from_millis(500 + self.rng.below(2_500));
+        self.history.note(format!("begins to live until {ending:?} at {operations}"));
+        let (world, node_end) = (self.clone(), end.clone());
         let outcome = sim::run(&self.clock, &self.rng, async move {
             tokio::select! {
                 biased;
-                () = life_end.comes() => Err(Stop::Gone),
-                outcome = Box::pin(world.live(life_end.clone(), for_a_while)) => outcome,
+                () = node_end.wait() => Err(Stop::Gone),
+                outcome = Box::pin(world.run_node(node_end.clone(), duration)) => outcome,
             }
         });
         self.disk.clear_faults();
         let stopped = outcome.is_ok();
         self.known().counts.operations += end.operations();
-        self.die(death);
+        self.end_node(ending);
         match outcome {
             Err(Stop::Wrong(what)) => return Err(what),
-            Err(Stop::Gone) if !end.has_come() => {
+            Err(Stop::Gone) if !end.is_reached() => {
                 return Err("the node closed a connection".to_owned());
             }
             Ok(()) | Err(Stop::Gone) => {}
         }
         let interval = if stopped { Duration::ZERO } else { CHECKPOINT_INTERVAL * 2 };
-        self.known().promise_starts(self.clock.monotonic(), interval);
+        self.known().mark_starts_durable(self.clock.monotonic(), interval);
         let left = digest_of(&self.disk, Path::new("/"));
         self.history.note(format!("leaves {left:x}"));
         Ok(())
     }
 
-    fn die(&self, death: Death) {
-        self.known().counts.lives += 1;
-        match death {
-            Death::Kill => self.disk.kill_process(),
-            Death::PowerCut | Death::Stop => {
+    fn end_node(&self, ending: Ending) {
+        self.known().counts.incarnations += 1;
+        match ending {
+            Ending::Kill => self.disk.kill_process(),
+            Ending::PowerCut | Ending::Stop => {
                 self.known().counts.power_cuts += 1;
                 self.disk.power_cut(self.rng.next_u64());
             }
@@ -232,17 +232,17 @@ fn run(seed: u64, bug: Option<Bug>) -> Outcome {
     let world = World::new(seed, bug.as_ref());
     let mut result = Ok(());
     panics::watch();
-    for life in 0..5 {
-        if let (1, Some(Bug::Sync(what, of))) = (life, &bug) {
+    for incarnation in 0..5 {
+        if let (1, Some(Bug::Sync(what, of))) = (incarnation, &bug) {
             world.disk.ignore_sync_of(*what, of.clone());
         }
-        let death = match world.rng.below(8) {
-            _ if life == 4 => Death::Stop,
-            0 => Death::Stop,
-            1 => Death::Kill,
-            _ => Death::PowerCut,
+        let ending = match world.rng.below(8) {
+            _ if incarnation == 4 => Ending::Stop,
+            0 => Ending::Stop,
+            1 => Ending::Kill,
+            _ => Ending::PowerCut,
         };
-        result = world.one_life(death);
+        result = world.run_incarnation(ending);
         if result.is_err() {
             break;
         }

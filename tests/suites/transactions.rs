@@ -52,16 +52,16 @@ async fn committed(cluster: &TestCluster) -> Vec<String> {
 }
 
 /// Waits until a `read_committed` consumer sees exactly these values.
-async fn until_committed(cluster: &TestCluster, wanted: &[&str]) {
+async fn until_committed(cluster: &TestCluster, expected: &[&str]) {
     let mut seen = Vec::new();
     for _ in 0..4_000 {
         seen = committed(cluster).await;
-        if seen == wanted {
+        if seen == expected {
             return;
         }
         tokio::time::sleep(PAUSE).await;
     }
-    panic!("{seen:?}, not {wanted:?}");
+    panic!("{seen:?}, not {expected:?}");
 }
 
 fn coordinator(cluster: &TestCluster, id: &str) -> NodeId {
@@ -73,7 +73,7 @@ fn coordinator(cluster: &TestCluster, id: &str) -> NodeId {
 fn committed_records_become_visible_and_aborted_ones_never_do() {
     threads(async {
         let cluster = start().await;
-        let mut wanted = Vec::new();
+        let mut expected = Vec::new();
         for protocol in BOTH {
             let name = format!("{protocol:?}");
             let mut producer = producer(&cluster, &name, protocol).await;
@@ -82,15 +82,15 @@ fn committed_records_become_visible_and_aborted_ones_never_do() {
                 for partition in 0..3 {
                     let value = format!("{name}-{round}-{partition}");
                     producer.send("t", partition, &value).await.unwrap();
-                    wanted.extend(commit.then_some(value));
+                    expected.extend(commit.then_some(value));
                 }
                 producer.end(commit).await.unwrap();
             }
             // An open transaction is invisible, and does not hide earlier records.
             producer.send("t", 0, "open").await.unwrap();
-            wanted.sort();
-            let wanted: Vec<&str> = wanted.iter().map(String::as_str).collect();
-            until_committed(&cluster, &wanted).await;
+            expected.sort();
+            let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
+            until_committed(&cluster, &expected).await;
             producer.end(false).await.unwrap();
         }
         cluster.shutdown().await;
@@ -106,11 +106,11 @@ fn a_new_producer_with_the_same_id_fences_the_old_one() {
             let mut old = producer(&cluster, &id, protocol).await;
             old.send("t", 0, "lost").await.unwrap();
             let mut new = producer(&cluster, &id, protocol).await;
-            let refused = old.send("t", 0, "late").await;
-            assert_eq!(refused, Err(ErrorCode::InvalidProducerEpoch), "{protocol:?}");
-            let refused = old.send("t", 1, "late").await.unwrap_err();
+            let rejected = old.send("t", 0, "late").await;
+            assert_eq!(rejected, Err(ErrorCode::InvalidProducerEpoch), "{protocol:?}");
+            let rejected = old.send("t", 1, "late").await.unwrap_err();
             let fenced = [ErrorCode::InvalidProducerEpoch, ErrorCode::ProducerFenced];
-            assert!(fenced.contains(&refused), "{protocol:?}: {refused}");
+            assert!(fenced.contains(&rejected), "{protocol:?}: {rejected}");
             assert_eq!(old.end(true).await, Err(ErrorCode::ProducerFenced));
             new.send("t", 0, "kept").await.unwrap();
             new.end(true).await.unwrap();
@@ -150,17 +150,17 @@ async fn offsets(client: &mut ClusterClient, group: &str) -> (ErrorCode, i64, i6
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        let asked = committed_request(group, ("t", 0));
-        let stable = OffsetFetchRequest { require_stable: true, ..asked.clone() };
-        let mut answers = Vec::new();
-        for request in [stable, asked] {
-            let mut answer = client.call(coordinator, 7, &request).await.unwrap();
-            if ErrorCode::from_code(answer.error_code).is_retriable() {
+        let plain = committed_request(group, ("t", 0));
+        let stable = OffsetFetchRequest { require_stable: true, ..plain.clone() };
+        let mut responses = Vec::new();
+        for request in [stable, plain] {
+            let mut response = client.call(coordinator, 7, &request).await.unwrap();
+            if ErrorCode::from_code(response.error_code).is_retriable() {
                 break;
             }
-            answers.push(answer.topics.remove(0).partitions.remove(0));
+            responses.push(response.topics.remove(0).partitions.remove(0));
         }
-        if let [stable, any] = &answers[..] {
+        if let [stable, any] = &responses[..] {
             let code = ErrorCode::from_code(stable.error_code);
             return (code, stable.committed_offset, any.committed_offset);
         }
@@ -200,12 +200,12 @@ fn a_transaction_outlives_its_coordinator_and_the_leaders_of_its_partitions() {
         for protocol in BOTH {
             let id = format!("{protocol:?}");
             let mut producer = producer(&cluster, &id, protocol).await;
-            let mut wanted = committed(&cluster).await;
+            let mut expected = committed(&cluster).await;
             for round in 0..2 {
                 for partition in 0..3 {
                     let value = format!("{id}-{round}-{partition}");
                     producer.send("t", partition, &value).await.unwrap();
-                    wanted.push(value);
+                    expected.push(value);
                 }
                 // The coordinator is killed before the commit in the first round, and right after it in the second.
                 if round == 1 {
@@ -216,8 +216,8 @@ fn a_transaction_outlives_its_coordinator_and_the_leaders_of_its_partitions() {
                 if round == 0 {
                     producer.end(true).await.unwrap();
                 }
-                wanted.sort();
-                let seen: Vec<&str> = wanted.iter().map(String::as_str).collect();
+                expected.sort();
+                let seen: Vec<&str> = expected.iter().map(String::as_str).collect();
                 until_committed(&cluster, &seen).await;
                 cluster.restart(victim).await;
             }
@@ -238,8 +238,8 @@ fn an_open_transaction_is_described() {
             ..Default::default()
         };
         let node = coordinator(&cluster, "seen");
-        let answer = client.call(node, 0, &request).await.unwrap();
-        let described = &answer.transaction_states[0];
+        let response = client.call(node, 0, &request).await.unwrap();
+        let described = &response.transaction_states[0];
         assert_eq!((described.error_code, &*described.transaction_state), (0, "Ongoing"));
         assert_eq!((described.producer_id, described.producer_epoch), producer.producer());
         assert_eq!(described.topics[0].partitions, [2]);

@@ -16,7 +16,7 @@ use odeon_client::{Client, Isolation, Record, TransactionalConfig};
 use odeon_tests::process::{ClusterProcess, Surroundings};
 use tokio::runtime::Runtime;
 
-use crate::crash::rolling::until_whole;
+use crate::crash::rolling::until_in_sync;
 
 mod contents;
 mod features;
@@ -132,7 +132,7 @@ pub fn start_released_cluster(release: Release) -> ClusterProcess {
 
 /// Connects once all replicas are in sync.
 pub async fn connect(cluster: &ClusterProcess) -> Client {
-    until_whole(cluster);
+    until_in_sync(cluster);
     Client::connect(&cluster.bootstrap()).await.unwrap()
 }
 

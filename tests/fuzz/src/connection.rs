@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 const RAW: i16 = 0x4000;
 /// How long a client waits for its responses. Slower requests are cancelled.
-const PATIENCE: Duration = Duration::from_millis(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Denies requests that create lasting state, so that inputs are independent and growing memory means a leak.
 #[derive(Debug)]
@@ -107,11 +107,11 @@ async fn talk(node: &TestNode, bytes: Vec<u8>, requests: usize) {
             let Ok(length) = client.read_u32().await else {
                 break;
             };
-            let mut answer = (&mut client).take(length.into());
-            let _ = tokio::io::copy(&mut answer, &mut tokio::io::sink()).await;
+            let mut response = (&mut client).take(length.into());
+            let _ = tokio::io::copy(&mut response, &mut tokio::io::sink()).await;
         }
     };
-    let _ = timeout(PATIENCE, async { tokio::join!(serving, talking) }).await;
+    let _ = timeout(RESPONSE_TIMEOUT, async { tokio::join!(serving, talking) }).await;
 }
 
 /// The bytes to send, and the number of requests in them.

@@ -77,7 +77,7 @@ impl Suffix {
 }
 
 const DIR: &str = "/data";
-const FOLDER: &str = "/data/orders-3";
+const PARTITION_DIR: &str = "/data/orders-3";
 
 /// A log of three segments after a clean shutdown, and one after a kill.
 static DISKS: LazyLock<[SimDisk; 2]> = LazyLock::new(|| [made(true), made(false)]);
@@ -208,10 +208,10 @@ fn check_log(reader: &LogReader) {
 
 fn files(disk: &SimDisk) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for folder in [FOLDER, DIR] {
-        let entries = disk.read_dir(Path::new(folder)).unwrap_or_default();
+    for directory in [PARTITION_DIR, DIR] {
+        let entries = disk.read_dir(Path::new(directory)).unwrap_or_default();
         let files = entries.into_iter().filter(|entry| !entry.is_dir);
-        found.extend(files.map(|entry| Path::new(folder).join(entry.name)));
+        found.extend(files.map(|entry| Path::new(directory).join(entry.name)));
     }
     found
 }
@@ -243,7 +243,7 @@ fn apply(disk: &SimDisk, change: &Change) {
         }
         What::Rename { offset, suffix } => {
             let name = format!("{:020}.{}", offset.unsigned_abs(), suffix.text());
-            let _ = disk.rename(path, &Path::new(FOLDER).join(name));
+            let _ = disk.rename(path, &Path::new(PARTITION_DIR).join(name));
             return;
         }
     }

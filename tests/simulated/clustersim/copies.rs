@@ -106,8 +106,8 @@ impl World {
     }
 
     /// Waits until every running node's log meets the condition.
-    async fn until_all(&self, what: &str, wanted: impl Fn(&Log) -> bool) {
-        let holds = |id: &NodeId| self.log(*id).is_some_and(|log| wanted(&log));
+    async fn until_all(&self, what: &str, condition: impl Fn(&Log) -> bool) {
+        let holds = |id: &NodeId| self.log(*id).is_some_and(|log| condition(&log));
         self.cluster.until(what, |_| self.cluster.running().iter().all(holds)).await;
     }
 

@@ -33,7 +33,7 @@ pub struct Counts {
     /// Elections that were allowed to lose records.
     pub unclean_elections: u64,
     pub truncations: u64,
-    pub stale_refused: u64,
+    pub stale_rejected: u64,
     pub compactions: u64,
     /// Restarts after a failed sync.
     pub failed_syncs: u64,
@@ -72,7 +72,7 @@ impl AddAssign for Counts {
         self.elections += other.elections;
         self.unclean_elections += other.unclean_elections;
         self.truncations += other.truncations;
-        self.stale_refused += other.stale_refused;
+        self.stale_rejected += other.stale_rejected;
         self.compactions += other.compactions;
         self.failed_syncs += other.failed_syncs;
         self.full_disks += other.full_disks;
@@ -131,7 +131,7 @@ impl Counts {
             self.isr_changes,
             self.elections,
             self.restarts,
-            self.stale_refused,
+            self.stale_rejected,
             self.compactions,
         ]
         .contains(&0)
@@ -146,7 +146,7 @@ pub struct Events(Arc<Counters>, History);
 #[derive(Debug, Default)]
 struct Counters {
     truncations: AtomicU64,
-    refused: AtomicU64,
+    rejected: AtomicU64,
     compactions: AtomicU64,
     balancer_moves: AtomicU64,
     balancer_cancellations: AtomicU64,
@@ -171,7 +171,7 @@ impl Events {
         counts.truncations += self.0.truncations.load(Ordering::Relaxed);
         counts.balancer_moves += self.0.balancer_moves.load(Ordering::Relaxed);
         counts.balancer_cancellations += self.0.balancer_cancellations.load(Ordering::Relaxed);
-        counts.stale_refused += self.0.refused.load(Ordering::Relaxed);
+        counts.stale_rejected += self.0.rejected.load(Ordering::Relaxed);
         counts.compactions += self.0.compactions.load(Ordering::Relaxed);
     }
 }
@@ -197,7 +197,7 @@ impl<S: tracing::Subscriber> Layer<S> for Events {
             .iter()
             .any(|word| message.0.contains(word))
         {
-            self.0.refused.fetch_add(1, Ordering::Relaxed);
+            self.0.rejected.fetch_add(1, Ordering::Relaxed);
         }
     }
 }

@@ -55,10 +55,10 @@ fn table(entries: &Entries) -> BTreeMap<&str, &str> {
 }
 
 /// Describes a key whose newest value differs between the two logs.
-pub fn difference(found: &Entries, wanted: &Entries) -> Option<String> {
-    let (found, wanted) = (table(found), table(wanted));
-    let mut keys = found.keys().chain(wanted.keys());
-    let key = keys.find(|key| found.get(*key) != wanted.get(*key))?;
-    let (found, wanted) = (found.get(key), wanted.get(key));
-    Some(format!("{key} is {found:?}, not {wanted:?}"))
+pub fn difference(found: &Entries, expected: &Entries) -> Option<String> {
+    let (found, expected) = (table(found), table(expected));
+    let mut keys = found.keys().chain(expected.keys());
+    let key = keys.find(|key| found.get(*key) != expected.get(*key))?;
+    let (found, expected) = (found.get(key), expected.get(key));
+    Some(format!("{key} is {found:?}, not {expected:?}"))
 }

@@ -20,7 +20,7 @@ mod machines;
 pub mod storage;
 mod store;
 
-pub use machines::{come_back, heal, heal_and_restart};
+pub use machines::{heal, heal_and_restart, restart_within};
 
 /// How long a supervisor or a node may take to respond.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -92,7 +92,7 @@ async fn victim(world: &World) -> Option<NodeId> {
             let moving = partitions.filter(|one| one.is_reassigning());
             world.rng.any(&Vec::from_iter(moving.map(|one| one.leader)))
         }
-        3 | 4 => world.promised().await.map(|(id, _)| id),
+        3 | 4 => world.next_ack().await.map(|(id, _)| id),
         _ => None,
     };
     let running = world.cluster.running();
@@ -118,7 +118,7 @@ async fn one(world: &World, fault: Fault) {
     // After the short time, the node returns before its session expires.
     let downtime_ms = rng.one_of(&[30, 4_000, 4_000]);
     match fault {
-        Fault::AllNodesFail => disasters::all_at_once(world).await,
+        Fault::AllNodesFail => disasters::all_together(world).await,
         Fault::SuccessorFails => disasters::one_after_the_other(world).await,
         Fault::KilledActor => actor(world, id).await,
         Fault::LeaderCutOff => leaders::cut_off(world).await,
@@ -126,17 +126,17 @@ async fn one(world: &World, fault: Fault) {
         Fault::ControllerFails => leaders::controller(world).await,
         Fault::Kill => {
             cluster.kill(id);
-            come_back(world, id, downtime_ms);
+            restart_within(world, id, downtime_ms);
         }
         Fault::PowerLoss => {
             world.cut_power(id, rng.one_in(3));
-            come_back(world, id, downtime_ms);
+            restart_within(world, id, downtime_ms);
         }
         Fault::Stop => {
             let world = world.clone();
             spawn(async move {
                 world.cluster.stop(id).await;
-                come_back(&world, id, downtime_ms);
+                restart_within(&world, id, downtime_ms);
             });
         }
         Fault::CutLink => cut_links(world, id),

@@ -51,9 +51,9 @@ pub struct Known {
     /// Producer ids that were given out.
     pub producer_ids: BTreeSet<i64>,
     /// The metadata log's index of the last acknowledged change.
-    pub decided: u64,
+    pub acknowledged_index: u64,
     /// Until this time, the monitor uses its short interval.
-    pub closely_until: Duration,
+    pub fast_checks_until: Duration,
     /// The number of each client's successful steps.
     pub progress: BTreeMap<String, u64>,
     /// The short faults so far.
@@ -96,7 +96,7 @@ impl Known {
     }
 
     /// Notes that a record was acknowledged or read at this offset, and reports a conflict with an earlier one.
-    pub fn lies_at(&mut self, place: &Place, offset: i64, value: &str, how: &str) {
+    pub fn observe_record(&mut self, place: &Place, offset: i64, value: &str, how: &str) {
         let records = self.records.entry(place.clone()).or_default();
         match records.get(&offset) {
             Some(known) if known != value => {

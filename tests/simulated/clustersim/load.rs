@@ -14,7 +14,7 @@ mod records;
 use super::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, Place, Working, World};
 
 /// How long a client waits for a response.
-const ANSWER: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The groups, of the classic and of the consumer protocol.
 pub const GROUPS: [&str; 2] = [members::GROUP, consumers::GROUP];
 /// The number of members of each group.
@@ -27,8 +27,8 @@ pub fn start(world: &World) -> Vec<Working> {
     if world.setup.has_groups {
         clients.push(spawn(commit(world.clone())));
         for number in 0..MEMBERS {
-            clients.push(spawn(members::take_part(world.clone(), number)));
-            clients.push(spawn(consumers::take_part(world.clone(), number)));
+            clients.push(spawn(members::run_member(world.clone(), number)));
+            clients.push(spawn(consumers::run_member(world.clone(), number)));
         }
     }
     clients
@@ -43,7 +43,7 @@ fn any_node(world: &World) -> Option<NodeId> {
 async fn commit(world: World) {
     let (name, group) = ("committer", "positions".to_owned());
     world.known().progresses(name);
-    let mut client = world.cluster.client(name).answers_within(ANSWER);
+    let mut client = world.cluster.client(name).answers_within(REQUEST_TIMEOUT);
     let place: Place = world.group_places()[0].clone();
     let key = (group.clone(), place.clone());
     let home = coordinator_for(&group, OFFSETS_PARTITIONS);
@@ -61,10 +61,10 @@ async fn commit(world: World) {
         if world.rng.below(2) == 0 {
             let epoch = world.leads(coordinator, &home);
             let found = client.committed(coordinator, &group, &place.0, place.1).await;
-            let is_it = epoch.is_some() && world.leads(coordinator, &home) == epoch;
+            let is_current = epoch.is_some() && world.leads(coordinator, &home) == epoch;
             if let Ok(found) = found {
                 let mut known = world.known();
-                super::invariants::commits::check_now(&mut known, &key, before, found, is_it);
+                super::invariants::commits::check_now(&mut known, &key, before, found, is_current);
             }
             continue;
         }
@@ -72,7 +72,7 @@ async fn commit(world: World) {
         world.known().commits.entry(key.clone()).or_default().tried = offset;
         let committed = client.commit(coordinator, &group, None, (&place.0, place.1, offset)).await;
         if committed.is_ok() {
-            world.promise(coordinator, &home);
+            world.announce_ack(coordinator, &home);
             let mut known = world.known();
             known.commits.entry(key.clone()).or_default().acknowledged = Some(offset);
             known.counts.commits += 1;

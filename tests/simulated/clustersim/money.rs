@@ -33,7 +33,7 @@ async fn work(world: World, bank: Bank, number: usize) {
         match clerk.transfer().await {
             Ok(true) => {
                 if let Some((coordinator, _)) = world.cluster.leader_of(TRANSACTIONS_TOPIC, home) {
-                    world.promise(coordinator, &(TRANSACTIONS_TOPIC.to_owned(), home));
+                    world.announce_ack(coordinator, &(TRANSACTIONS_TOPIC.to_owned(), home));
                 }
                 let mut known = world.known();
                 known.counts.operations += OPERATIONS;

@@ -14,7 +14,7 @@ use super::{World, faults};
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two checks while the quorum changes its leader.
-const CLOSELY: Duration = Duration::from_millis(1);
+const FAST_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The results of earlier checks.
 #[derive(Default)]
@@ -27,26 +27,26 @@ pub struct Seen {
     pub applied: u64,
     /// The newest term with a ready leader, and when the monitor first saw that.
     pub ready: (u64, Duration),
-    pub leaders: BTreeMap<leaders::Led, (leaders::Life, i64)>,
+    pub leaders: BTreeMap<leaders::Led, (leaders::Incarnation, i64)>,
     pub term: u64,
     /// A task for each incarnation, so that every change of the metadata is checked.
-    watchers: BTreeMap<leaders::Life, TaskGuard<()>>,
+    watchers: BTreeMap<leaders::Incarnation, TaskGuard<()>>,
     pub lacking: insync::Lacking,
 }
 
 pub async fn run(world: World) {
     let mut seen = Seen::default();
     for tick in 0..u64::MAX {
-        let is_close = world.clock.monotonic() < world.known().closely_until;
-        let interval = if is_close { CLOSELY } else { INTERVAL };
+        let is_fast = world.clock.monotonic() < world.known().fast_checks_until;
+        let interval = if is_fast { FAST_INTERVAL } else { INTERVAL };
         world.clock.sleep(interval).await;
         if let Some(panic) = panics::seen() {
             world.known().wrong.get_or_insert(panic);
         }
         for id in world.cluster.running() {
-            look(&world, &mut seen, id);
+            check_node(&world, &mut seen, id);
         }
-        if is_close && tick % 50 != 0 {
+        if is_fast && tick % 50 != 0 {
             continue;
         }
         insync::check(&world, &mut seen);
@@ -58,7 +58,7 @@ pub async fn run(world: World) {
     }
 }
 
-fn look(world: &World, seen: &mut Seen, id: NodeId) {
+fn check_node(world: &World, seen: &mut Seen, id: NodeId) {
     let shown = world.cluster.with_node(id, |node| {
         let handle = node.handle();
         let routes: Vec<_> = handle.routing.all();
@@ -71,8 +71,8 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
             })
             .collect();
         let role = *handle.quorum.role().borrow();
-        let life = (id, handle.incarnation_id);
-        seen.watchers.entry(life).or_insert_with(|| {
+        let incarnation = (id, handle.incarnation_id);
+        seen.watchers.entry(incarnation).or_insert_with(|| {
             let (world, mut images) = (world.clone(), handle.image.clone());
             TaskGuard::spawn(async move {
                 while images.changed().await.is_ok() {
@@ -80,9 +80,9 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
                 }
             })
         });
-        (handle.image.get(), role, life, led)
+        (handle.image.get(), role, incarnation, led)
     });
-    let Some((image, role, life, led)) = shown else {
+    let Some((image, role, incarnation, led)) = shown else {
         return;
     };
     let term = role.term;
@@ -90,7 +90,7 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
     let now = world.clock.monotonic();
     let role = quorum::Role { id, term, is_ready: role.ready, applied: image.position().index };
     quorum::check(&mut known, seen, role, now, world.setup.quorum_lease());
-    leaders::check(&mut known, seen, life, led);
+    leaders::check(&mut known, seen, incarnation, led);
     if term > seen.term {
         known.counts.elections += u64::from(seen.term > 0);
         seen.term = term;
@@ -126,7 +126,7 @@ fn restart_the_ended(world: &World) {
             world.cluster.note(|| format!("node {id} gave up"));
             world.known().counts.gave_up += 1;
             world.cluster.kill(id);
-            faults::come_back(world, id, 500);
+            faults::restart_within(world, id, 500);
         }
     }
 }

@@ -88,6 +88,6 @@ fn reassignments_away_from_the_leader_lose_no_acknowledged_record() {
 
 #[test]
 fn a_leader_that_reverts_its_isr_after_new_leader_elected_is_found() {
-    let _planted = sim::plant(Bug::RevertedIsr);
+    let _injected = sim::plant(Bug::RevertedIsr);
     assert!(SEEDS.into_iter().any(|seed| !lost_records(seed).is_empty()));
 }

@@ -22,10 +22,10 @@ use super::topics::{COMPACTED, Setting, Topic};
 use super::{Place, invariants, queues};
 
 /// How long a fault waits for an acknowledgement.
-const PROMISE: Duration = Duration::from_millis(700);
+const ACK_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The node and the partition of an acknowledgement.
-type Promise = (NodeId, Place);
+type Ack = (NodeId, Place);
 
 #[derive(Clone)]
 pub struct World {
@@ -36,7 +36,7 @@ pub struct World {
     pub rng: Arc<Rng>,
     pub stopping: Arc<AtomicBool>,
     known: Arc<Mutex<Known>>,
-    promises: Arc<watch::Sender<Option<Promise>>>,
+    promises: Arc<watch::Sender<Option<Ack>>>,
 }
 
 impl World {
@@ -147,20 +147,20 @@ impl World {
     }
 
     /// Announces an acknowledgement to the faults that wait for one.
-    pub fn promise(&self, by: NodeId, place: &Place) {
+    pub fn announce_ack(&self, by: NodeId, place: &Place) {
         if by > 0 {
             self.promises.send_replace(Some((by, place.clone())));
         }
     }
 
     /// Waits for the next acknowledgement, for at most [`ACK_TIMEOUT`].
-    pub async fn promised(&self) -> Option<Promise> {
+    pub async fn next_ack(&self) -> Option<Ack> {
         let mut promises = self.promises.subscribe();
         let next = async {
             let _ = promises.changed().await;
             promises.borrow().clone()
         };
-        timeout(&self.clock, PROMISE, next).await.unwrap_or(None)
+        timeout(&self.clock, ACK_TIMEOUT, next).await.unwrap_or(None)
     }
 
     /// The term in which a node acts as a partition's leader.

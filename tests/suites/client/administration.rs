@@ -18,8 +18,8 @@ async fn deleted_records_are_gone_and_the_others_stay() {
     let partition = TopicPartition::new(topic.as_str(), 0);
     let admin = client.admin();
     let before = |offset| BTreeMap::from([(partition.clone(), offset)]);
-    let refused = admin.delete_records(&before(6)).await.unwrap_err();
-    assert_eq!(refused.code(), Some(ErrorCode::OffsetOutOfRange));
+    let rejected = admin.delete_records(&before(6)).await.unwrap_err();
+    assert_eq!(rejected.code(), Some(ErrorCode::OffsetOutOfRange));
     let begins = admin.delete_records(&before(3)).await.unwrap();
     assert_eq!(begins, before(3));
     let mut reader = reader(&client, &topic, 1);
@@ -47,6 +47,6 @@ async fn quotas_are_set_described_and_removed() {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, shown).await.unwrap();
+        tokio::time::timeout(TIMEOUT, shown).await.unwrap();
     }
 }

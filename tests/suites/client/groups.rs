@@ -9,12 +9,12 @@ use odeon_protocol::messages::ConsumerGroupHeartbeatRequest;
 use super::*;
 
 const PARTITIONS: i32 = 4;
-const MOMENT: Duration = Duration::from_millis(100);
+const INTERVAL: Duration = Duration::from_millis(100);
 
 fn config(group: &str, topic: &str, protocol: GroupProtocol) -> GroupConfig {
     GroupConfig {
         protocol,
-        heartbeat_interval: MOMENT,
+        heartbeat_interval: INTERVAL,
         ..GroupConfig::new(group, vec![topic.to_owned()])
     }
 }
@@ -39,31 +39,31 @@ async fn write(client: &Client, topic: &str) {
 #[derive(Debug, Default)]
 struct Seen {
     records: BTreeMap<(TopicPartition, Offset), usize>,
-    shares: Vec<usize>,
+    assignment_sizes: Vec<usize>,
 }
 
 impl Seen {
     /// Polls the members in turn until the condition holds. Panics if a record is delivered twice.
-    async fn until(&mut self, members: &mut [Consumer], wanted: impl Fn(&Self) -> bool) {
-        self.shares = shares(members);
+    async fn until(&mut self, members: &mut [Consumer], condition: impl Fn(&Self) -> bool) {
+        self.assignment_sizes = assignment_sizes(members);
         let all = async {
-            while !wanted(self) {
+            while !condition(self) {
                 for (index, member) in members.iter_mut().enumerate() {
-                    for record in member.poll(MOMENT).await.unwrap() {
+                    for record in member.poll(INTERVAL).await.unwrap() {
                         let place = (record.partition, record.offset);
                         let again = self.records.insert(place, index);
                         assert_eq!(again, None, "{self:?}");
                     }
-                    self.shares[index] = member.assignment().len();
+                    self.assignment_sizes[index] = member.assignment().len();
                 }
             }
         };
-        let done = tokio::time::timeout(PATIENCE, all).await;
+        let done = tokio::time::timeout(TIMEOUT, all).await;
         assert!(done.is_ok(), "{self:?}");
     }
 }
 
-fn shares(members: &[Consumer]) -> Vec<usize> {
+fn assignment_sizes(members: &[Consumer]) -> Vec<usize> {
     let sizes = members.iter().map(|member| member.assignment().len());
     sizes.collect()
 }
@@ -79,14 +79,14 @@ async fn members_share_their_topics_and_read_nothing_twice() {
         write(&client, &topic).await;
         seen.until(&mut members, |seen| seen.records.len() == 4).await;
         members.push(new());
-        seen.until(&mut members, |seen| seen.shares == [2, 2]).await;
+        seen.until(&mut members, |seen| seen.assignment_sizes == [2, 2]).await;
         write(&client, &topic).await;
         seen.until(&mut members, |seen| seen.records.len() == 8).await;
         // A member commits before it leaves, and the other one resumes at those offsets.
         members.remove(0).close().await.unwrap();
         write(&client, &topic).await;
         seen.until(&mut members, |seen| seen.records.len() == 12).await;
-        assert_eq!(shares(&members), [4]);
+        assert_eq!(assignment_sizes(&members), [4]);
         members.remove(0).close().await.unwrap();
         let offsets = client.admin().group_offsets(&group).await.unwrap();
         assert!(offsets.values().all(|one| one.offset == 3), "{offsets:?}");
@@ -96,27 +96,27 @@ async fn members_share_their_topics_and_read_nothing_twice() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_reads_topics_and_partitions_that_are_created_later() {
     let cluster = Cluster::start().await;
-    let patient = cluster.client().await;
+    let default_client = cluster.client().await;
     let client = Client::with_config(ClientConfig {
-        metadata_max_age: MOMENT,
-        unknown_topic_timeout: MOMENT,
-        ..patient.config().clone()
+        metadata_max_age: INTERVAL,
+        unknown_topic_timeout: INTERVAL,
+        ..default_client.config().clone()
     });
     let client = client.await.unwrap();
     for protocol in PROTOCOLS {
         let (topic, group) = (fresh("topic"), fresh("group"));
         let mut members = vec![member(&client, config(&group, &topic, protocol))];
-        let polled = members[0].poll(MOMENT).await.unwrap();
+        let polled = members[0].poll(INTERVAL).await.unwrap();
         assert!(polled.is_empty(), "there is nothing yet");
-        create(&patient, &topic, 1, &[]).await;
+        create(&default_client, &topic, 1, &[]).await;
         let mut seen = Seen::default();
-        seen.until(&mut members, |seen| seen.shares == [1]).await;
+        seen.until(&mut members, |seen| seen.assignment_sizes == [1]).await;
         match client.admin().create_partitions(&topic, PARTITIONS).await {
             // The client retried because the first response was lost.
             Err(error) if error.code() == Some(ErrorCode::InvalidPartitions) => {}
             grown => grown.unwrap(),
         }
-        seen.until(&mut members, |seen| seen.shares == [4]).await;
+        seen.until(&mut members, |seen| seen.assignment_sizes == [4]).await;
         write(&client, &topic).await;
         seen.until(&mut members, |seen| seen.records.len() == 4).await;
         members.remove(0).close().await.unwrap();
@@ -135,14 +135,14 @@ async fn a_member_that_stops_polling_loses_its_partitions() {
         };
         let mut stuck = member(&client, config.clone());
         while stuck.assignment().is_empty() {
-            stuck.poll(MOMENT).await.unwrap();
+            stuck.poll(INTERVAL).await.unwrap();
         }
         let mut members = vec![member(&client, config)];
         let mut seen = Seen::default();
-        seen.until(&mut members, |seen| seen.shares == [4]).await;
+        seen.until(&mut members, |seen| seen.assignment_sizes == [4]).await;
         // It rejoins as a new member.
         members.push(stuck);
-        seen.until(&mut members, |seen| seen.shares == [2, 2]).await;
+        seen.until(&mut members, |seen| seen.assignment_sizes == [2, 2]).await;
     }
 }
 
@@ -162,7 +162,7 @@ async fn a_partition_that_is_not_revoked_keeps_its_position() {
         let mut seen = Seen::default();
         seen.until(&mut members, |seen| seen.records.len() == 2).await;
         assert!(seen.records.values().all(|index| *index == 1), "{seen:?}");
-        assert_eq!(shares(&members), [2, 2]);
+        assert_eq!(assignment_sizes(&members), [2, 2]);
         let positions = members[0].positions();
         assert!(positions.values().all(|next| *next == 1), "{positions:?}");
     }
@@ -220,7 +220,7 @@ async fn a_static_member_keeps_its_partitions_across_a_restart() {
         member(&client, config)
     };
     let (mut members, mut seen) = (vec![new("a"), new("b")], Seen::default());
-    seen.until(&mut members, |seen| seen.shares == [2, 2]).await;
+    seen.until(&mut members, |seen| seen.assignment_sizes == [2, 2]).await;
     let before = [members[0].assignment(), members[1].assignment()];
     members.remove(0).close().await.unwrap();
     write(&client, &topic).await;
@@ -246,19 +246,19 @@ async fn a_removed_member_rejoins_at_its_next_poll() {
         return;
     }
     let described = client.admin().describe_group(&group).await.unwrap();
-    let farewell = ConsumerGroupHeartbeatRequest {
+    let leave = ConsumerGroupHeartbeatRequest {
         group_id: group.clone(),
         member_id: described.members[0].member_id.clone(),
         member_epoch: -1,
         ..Default::default()
     };
     let mut connection = cluster.connection().await;
-    let left = connection.call(1, &farewell).await;
+    let left = connection.call(1, &leave).await;
     assert_eq!(left.error_code, 0, "{left:?}");
     write(&client, &topic).await;
     let back = async {
         loop {
-            members[0].poll(MOMENT).await.unwrap();
+            members[0].poll(INTERVAL).await.unwrap();
             // The commit is rejected until the member learns that it was removed.
             let _ = members[0].commit().await;
             let offsets = client.admin().group_offsets(&group).await.unwrap();
@@ -267,7 +267,7 @@ async fn a_removed_member_rejoins_at_its_next_poll() {
             }
         }
     };
-    let back = tokio::time::timeout(PATIENCE, back).await;
+    let back = tokio::time::timeout(TIMEOUT, back).await;
     back.expect("it is a member again");
 }
 
@@ -276,16 +276,16 @@ async fn poll_returns_the_error_for_an_unsupported_assignor() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let topic = topic(&client, PARTITIONS).await;
-    let wish = |protocol| GroupConfig {
+    let with_assignor = |protocol| GroupConfig {
         server_assignor: Some("fair".to_owned()),
         ..config(&fresh("group"), &topic, protocol)
     };
-    let mut consumer = member(&client, wish(GroupProtocol::Consumer));
+    let mut consumer = member(&client, with_assignor(GroupProtocol::Consumer));
     for _ in 0..2 {
-        let refused = consumer.poll(PATIENCE).await.unwrap_err();
-        assert_eq!(refused.code(), Some(ErrorCode::UnsupportedAssignor));
+        let rejected = consumer.poll(TIMEOUT).await.unwrap_err();
+        assert_eq!(rejected.code(), Some(ErrorCode::UnsupportedAssignor));
     }
-    let mut consumer = member(&client, wish(GroupProtocol::Classic));
-    let refused = consumer.poll(PATIENCE).await;
-    assert!(matches!(refused, Err(ClientError::InvalidConfig(_))), "{refused:?}");
+    let mut consumer = member(&client, with_assignor(GroupProtocol::Classic));
+    let rejected = consumer.poll(TIMEOUT).await;
+    assert!(matches!(rejected, Err(ClientError::InvalidConfig(_))), "{rejected:?}");
 }

@@ -12,9 +12,9 @@ async fn narrow_topic(client: &Client) -> String {
 }
 
 /// A producer that sends nothing until it is flushed, so that all queued records form one batch.
-fn patient(client: &Client, compression: Compression) -> Producer {
+fn lingering(client: &Client, compression: Compression) -> Producer {
     let config =
-        ProducerConfig { compression: compression.into(), linger: PATIENCE, ..Default::default() };
+        ProducerConfig { compression: compression.into(), linger: TIMEOUT, ..Default::default() };
     client.producer(config).unwrap()
 }
 
@@ -44,7 +44,7 @@ async fn a_batch_that_is_too_large_for_its_topic_is_split() {
     let client = cluster.client().await;
     for compression in [Compression::None, Compression::Lz4] {
         let topic = narrow_topic(&client).await;
-        let producer = patient(&client, compression);
+        let producer = lingering(&client, compression);
         for round in 0..2 {
             let numbers = round * RECORDS..(round + 1) * RECORDS;
             let mut deliveries = Vec::new();
@@ -58,8 +58,8 @@ async fn a_batch_that_is_too_large_for_its_topic_is_split() {
             }
         }
         producer.close().await;
-        let wanted: Vec<_> = (0..2 * RECORDS).map(value).collect();
-        assert_eq!(read(&client, &topic, wanted.len()).await, wanted);
+        let expected: Vec<_> = (0..2 * RECORDS).map(value).collect();
+        assert_eq!(read(&client, &topic, expected.len()).await, expected);
     }
 }
 
@@ -68,14 +68,14 @@ async fn only_the_oversized_record_of_a_batch_is_rejected() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let topic = narrow_topic(&client).await;
-    let producer = patient(&client, Compression::None);
+    let producer = lingering(&client, Compression::None);
     let before = enqueue(&producer, &topic, "before").await;
     let large = enqueue(&producer, &topic, "x".repeat(1_000)).await;
-    let behind = enqueue(&producer, &topic, "behind").await;
+    let after = enqueue(&producer, &topic, "behind").await;
     producer.flush().await;
-    let refused = large.now().unwrap().unwrap_err();
-    assert_eq!(refused.code(), Some(ErrorCode::MessageTooLarge));
-    for small in [before, behind] {
+    let rejected = large.now().unwrap().unwrap_err();
+    assert_eq!(rejected.code(), Some(ErrorCode::MessageTooLarge));
+    for small in [before, after] {
         small.now().unwrap().unwrap();
     }
     producer.close().await;

@@ -155,5 +155,5 @@ async fn a_fetch_session_follows_the_partitions_and_ends_with_the_consumer() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, closed).await.unwrap();
+    tokio::time::timeout(TIMEOUT, closed).await.unwrap();
 }

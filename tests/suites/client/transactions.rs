@@ -12,7 +12,7 @@ use odeon_protocol::messages::update_features_request::FeatureUpdateKey;
 use super::*;
 
 const PARTITIONS: i32 = 3;
-const MOMENT: Duration = Duration::from_millis(100);
+const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs a test with each `transaction.version`. On an external cluster, it uses only that cluster's version.
 async fn with_each_version(test: impl AsyncFn(&Client)) {
@@ -30,8 +30,8 @@ async fn with_each_version(test: impl AsyncFn(&Client)) {
             }],
             ..Default::default()
         };
-        let answer = connection.call(1, &request).await;
-        assert_eq!(answer.error_code, 0, "{answer:?}");
+        let response = connection.call(1, &request).await;
+        assert_eq!(response.error_code, 0, "{response:?}");
         // A new client, because only new connections see the changed version.
         test(&cluster.client().await).await;
     }
@@ -91,7 +91,7 @@ async fn only_committed_records_are_visible() {
             }
         }
         producer.begin().await.unwrap().commit().await.unwrap();
-        let wanted = [
+        let expected = [
             "commit 0",
             "commit 1",
             "commit 2",
@@ -99,7 +99,7 @@ async fn only_committed_records_are_visible() {
             "commit again 1",
             "commit again 2",
         ];
-        assert_eq!(committed(client, &topic, &mut producer).await, wanted);
+        assert_eq!(committed(client, &topic, &mut producer).await, expected);
         producer.close().await.unwrap();
     })
     .await;
@@ -151,8 +151,8 @@ async fn a_rejected_record_aborts_only_its_own_transaction() {
         let transaction = producer.begin().await.unwrap();
         let error = transaction.send(large).await.unwrap_err();
         assert_eq!(error.code(), Some(ErrorCode::MessageTooLarge));
-        let refused = transaction.enqueue(small.clone()).await.unwrap_err();
-        assert_eq!(refused.code(), Some(ErrorCode::MessageTooLarge));
+        let rejected = transaction.enqueue(small.clone()).await.unwrap_err();
+        assert_eq!(rejected.code(), Some(ErrorCode::MessageTooLarge));
         drop(transaction);
 
         let transaction = producer.begin().await.unwrap();
@@ -168,14 +168,14 @@ async fn an_oversized_batch_is_split_without_aborting_its_transaction() {
     with_each_version(async |client: &Client| {
         let topic = topic_with(client, PARTITIONS, &[("max.message.bytes", "500")]).await;
         let mut producer = take_over(client, &fresh("id")).await;
-        let wanted: Vec<_> = (0..60).map(|number| format!("{number:030}")).collect();
+        let expected: Vec<_> = (0..60).map(|number| format!("{number:030}")).collect();
         let transaction = producer.begin().await.unwrap();
-        for value in &wanted {
+        for value in &expected {
             let record = record(&topic, 0, value.as_str());
             transaction.enqueue(record).await.unwrap();
         }
         transaction.commit().await.unwrap();
-        assert_eq!(committed(client, &topic, &mut producer).await, wanted);
+        assert_eq!(committed(client, &topic, &mut producer).await, expected);
     })
     .await;
 }
@@ -185,8 +185,8 @@ async fn an_empty_transaction_does_not_affect_the_previous_one() {
     with_each_version(async |client: &Client| {
         let topic = topic(client, PARTITIONS).await;
         let mut producer = take_over(client, &fresh("id")).await;
-        let wanted: Vec<_> = (0..10).map(|round| round.to_string()).collect();
-        for value in &wanted {
+        let expected: Vec<_> = (0..10).map(|round| round.to_string()).collect();
+        for value in &expected {
             let transaction = producer.begin().await.unwrap();
             let record = record(&topic, 0, value.as_str());
             transaction.enqueue(record).await.unwrap();
@@ -195,7 +195,7 @@ async fn an_empty_transaction_does_not_affect_the_previous_one() {
             producer.begin().await.unwrap().abort().await.unwrap();
             producer.begin().await.unwrap().commit().await.unwrap();
         }
-        assert_eq!(committed(client, &topic, &mut producer).await, wanted);
+        assert_eq!(committed(client, &topic, &mut producer).await, expected);
     })
     .await;
 }
@@ -218,8 +218,8 @@ async fn an_abort_right_after_a_commit_does_not_fence_the_producer() {
             transaction.abort().await.unwrap();
         }
         let seen = committed(client, &topic, &mut producer).await;
-        let wanted = (0..30 * PARTITIONS).map(|one| format!("{:02}", one / PARTITIONS));
-        assert_eq!(seen, wanted.collect::<Vec<_>>());
+        let expected = (0..30 * PARTITIONS).map(|one| format!("{:02}", one / PARTITIONS));
+        assert_eq!(seen, expected.collect::<Vec<_>>());
     })
     .await;
 }
@@ -252,7 +252,7 @@ fn copier(client: &Client, group: &str, topic: &str, protocol: GroupProtocol) ->
     let mut consumer = client.consumer(from_the_start());
     consumer.subscribe(GroupConfig {
         protocol,
-        heartbeat_interval: MOMENT,
+        heartbeat_interval: INTERVAL,
         auto_commit_interval: None,
         ..GroupConfig::new(group, vec![topic.to_owned()])
     });
@@ -315,8 +315,8 @@ async fn copy(client: &Client, protocol: GroupProtocol) {
     }
     let mut seen = committed(client, &to, &mut producer).await;
     seen.sort_by_key(|value| value.parse::<usize>().unwrap());
-    let wanted: Vec<_> = (0..RECORDS).map(|number| number.to_string()).collect();
-    assert_eq!(seen, wanted);
+    let expected: Vec<_> = (0..RECORDS).map(|number| number.to_string()).collect();
+    assert_eq!(seen, expected);
     let offsets = client.admin().group_offsets(&group).await.unwrap();
     let committed: i64 = offsets.values().map(|one| one.offset).sum();
     assert_eq!(committed, i64::try_from(RECORDS).unwrap());
@@ -337,9 +337,9 @@ async fn a_member_that_has_left_its_group_cannot_commit_offsets() {
             consumer.close().await.unwrap();
             let mut producer = take_over(client, &fresh("id")).await;
             let transaction = producer.begin().await.unwrap();
-            let refused = transaction.send_offsets(&metadata, positions).await;
-            let refused = refused.unwrap_err();
-            assert!(is_aborted(&refused), "{refused}");
+            let rejected = transaction.send_offsets(&metadata, positions).await;
+            let rejected = rejected.unwrap_err();
+            assert!(is_aborted(&rejected), "{rejected}");
             assert!(is_aborted(&transaction.commit().await.unwrap_err()));
             producer.begin().await.unwrap().commit().await.unwrap();
             let offsets = client.admin().group_offsets(&group).await.unwrap();
@@ -379,10 +379,10 @@ async fn a_later_plain_commit_overrides_a_transactions_offset() {
 async fn assigned(consumer: &mut Consumer, count: usize) -> Vec<TopicPartition> {
     let shared = async {
         while !consumer.is_assigned() || consumer.assignment().len() != count {
-            consumer.poll(MOMENT).await.unwrap();
+            consumer.poll(INTERVAL).await.unwrap();
         }
     };
-    let shared = tokio::time::timeout(PATIENCE, shared).await;
+    let shared = tokio::time::timeout(TIMEOUT, shared).await;
     shared.expect("the group shares its topic");
     consumer.assignment()
 }
@@ -413,7 +413,7 @@ async fn an_open_transaction_blocks_only_the_partitions_of_its_offsets() {
             source.send(record).await.unwrap();
         }
         let config =
-            TransactionalConfig { timeout: 10 * PATIENCE, ..TransactionalConfig::new(fresh("id")) };
+            TransactionalConfig { timeout: 10 * TIMEOUT, ..TransactionalConfig::new(fresh("id")) };
         let producer = client.transactional_producer(config).await;
         let mut producer = producer.unwrap();
         let open = loop {

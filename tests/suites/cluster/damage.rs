@@ -58,7 +58,7 @@ async fn another_leads(cluster: &TestCluster, former: i32) {
         .await;
 }
 
-async fn whole(cluster: &TestCluster, orders: &TestTopic) {
+async fn until_repaired(cluster: &TestCluster, orders: &TestTopic) {
     cluster.until("all are in sync", |image| isr(image).len() == 3).await;
     let expected: Vec<String> = (0..RECORDS).map(|n| format!("record {n}")).collect();
     assert_eq!(orders.fetch(0, 0).await, expected);
@@ -77,7 +77,7 @@ fn a_corrupt_follower_leaves_the_isr_and_rejoins_with_its_leaders_bytes() {
             rot(&cluster, victim, at);
             // The follower may rejoin before the test sees the smaller ISR, so the test checks the epoch.
             cluster.until(place, |image| epoch(image) > before).await;
-            whole(&cluster, &orders).await;
+            until_repaired(&cluster, &orders).await;
             assert_eq!(orders.leader(0).await, leader, "{place}");
         }
         cluster.shutdown().await;
@@ -92,7 +92,7 @@ fn a_corrupt_leader_resigns_and_is_repaired_by_its_successor() {
         let leader = orders.leader(0).await;
         rot(&cluster, leader, 2_000);
         another_leads(&cluster, leader).await;
-        whole(&cluster, &orders).await;
+        until_repaired(&cluster, &orders).await;
         cluster.shutdown().await;
     });
 }
@@ -112,7 +112,7 @@ fn a_batch_that_a_follower_rejects_makes_the_leader_check_its_log() {
         rot(&cluster, leader, 2_000);
         cluster.restart(late).await;
         another_leads(&cluster, leader).await;
-        whole(&cluster, &orders).await;
+        until_repaired(&cluster, &orders).await;
         cluster.shutdown().await;
     });
 }

@@ -21,8 +21,8 @@ pub(super) async fn delete_before(client: &mut ClusterClient, leader: NodeId, of
         timeout_ms: 10_000,
         ..Default::default()
     };
-    let answer = client.call(leader, 2, &request).await.unwrap();
-    answer.topics[0].partitions[0].low_watermark
+    let response = client.call(leader, 2, &request).await.unwrap();
+    response.topics[0].partitions[0].low_watermark
 }
 
 #[test]

@@ -249,9 +249,9 @@ fn a_node_that_lost_synced_records_leaves_leadership_to_a_complete_replica() {
 
 /// While the returned gate is shut, the node's writes to `orders-0` fail because the disk is full.
 fn fill_disk_for_orders(cluster: &TestCluster, node: i32) -> Arc<Gate> {
-    let no_room = Arc::new(Gate::default());
-    no_room.shut(true);
-    let guard = no_room.clone();
+    let disk_full = Arc::new(Gate::default());
+    disk_full.shut(true);
+    let guard = disk_full.clone();
     cluster.disk(node).set_hook(Arc::new(move |op, path: &Path| {
         let is_data = path.to_string_lossy().contains("orders-0");
         match op == DiskOp::Write && is_data && *guard.is_shut.lock().unwrap() {
@@ -259,7 +259,7 @@ fn fill_disk_for_orders(cluster: &TestCluster, node: i32) -> Arc<Gate> {
             false => Ok(()),
         }
     }));
-    no_room
+    disk_full
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn a_log_whose_directory_cannot_be_opened_is_not_recreated() {
 }
 
 /// Restarts a node twice. The first time, one of its directories fails, either immediately or after its id was read.
-fn waits_for_its_directory(fails_at_once: bool) {
+fn waits_for_its_directory(fails_immediately: bool) {
     threads(async move {
         let cluster = ClusterBuilder::new(1).set("log.dirs", "/one,/two");
         let cluster = cluster.start().await;
@@ -293,7 +293,7 @@ fn waits_for_its_directory(fails_at_once: bool) {
             false => Ok(()),
         };
         cluster.kill(1);
-        let loads = Mutex::new(fails_at_once);
+        let loads = Mutex::new(fails_immediately);
         cluster.disk(1).set_hook(Arc::new(move |op, path: &Path| {
             let mut loads = loads.lock().unwrap();
             *loads |= path.to_string_lossy().contains("/two/orders");
@@ -327,7 +327,7 @@ fn a_follower_with_a_full_disk_leaves_the_isr_and_rejoins() {
         let orders = cluster.create_topic("orders", 1, 3).await;
         let (_, full) = follower(&cluster, &orders).await;
         orders.produce(0, "before").await;
-        let no_room = fill_disk_for_orders(&cluster, full);
+        let disk_full = fill_disk_for_orders(&cluster, full);
         for n in 0..10 {
             orders.produce(0, &format!("without {n}")).await;
         }
@@ -335,7 +335,7 @@ fn a_follower_with_a_full_disk_leaves_the_isr_and_rejoins() {
             image.partition("orders", 0).map_or(0, |p| p.isr.len())
         };
         cluster.until("it left the ISR", |image| isr(image) == 2).await;
-        no_room.shut(false);
+        disk_full.shut(false);
         cluster.until("it is back", |image| isr(image) == 3).await;
         assert_eq!(orders.fetch(0, 0).await.len(), 11);
         cluster.shutdown().await;
@@ -353,18 +353,18 @@ fn a_leader_with_a_full_disk_returns_no_error_that_resets_a_producer() {
         let batch = |sequence| batch_of((id, epoch, sequence), &["a"]);
         let first = client.produce(leader, "orders", 0, batch(0)).await;
         assert_eq!(first.unwrap(), 0);
-        let no_room = fill_disk_for_orders(&cluster, leader);
+        let disk_full = fill_disk_for_orders(&cluster, leader);
         // The second batch is out of sequence only because the leader failed to write the first.
         for (sequence, code) in
             [(1, ErrorCode::KafkaStorageError), (2, ErrorCode::NotLeaderOrFollower)]
         {
-            let refused = client.produce(leader, "orders", 0, batch(sequence)).await;
+            let rejected = client.produce(leader, "orders", 0, batch(sequence)).await;
             assert!(
-                matches!(refused, Err(Trouble::Code(found)) if found == code),
-                "{sequence}: {refused:?}"
+                matches!(rejected, Err(Trouble::Code(found)) if found == code),
+                "{sequence}: {rejected:?}"
             );
         }
-        no_room.shut(false);
+        disk_full.shut(false);
         for sequence in [1, 2] {
             let again = client.produce(leader, "orders", 0, batch(sequence)).await;
             assert_eq!(again.unwrap(), i64::from(sequence));

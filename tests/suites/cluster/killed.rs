@@ -32,7 +32,7 @@ pub async fn kill(cluster: &TestCluster, id: i32, path: &str) -> bool {
 }
 
 /// Waits until every partition has a leader and all its replicas in sync.
-async fn whole(cluster: &TestCluster, topic: &str) {
+async fn until_in_sync(cluster: &TestCluster, topic: &str) {
     cluster
         .until("all replicas are in sync", |image| {
             (0..PARTITIONS).all(|index| {
@@ -85,7 +85,7 @@ fn any_actor_may_be_killed_at_any_moment() {
                 for partition in 0..PARTITIONS {
                     orders.end(partition).await;
                 }
-                whole(&cluster, "orders").await;
+                until_in_sync(&cluster, "orders").await;
                 commit(&mut member, kills).await;
                 let took = clock.monotonic() - since;
                 println!("node {id}, {path}: whole after {took:?}");

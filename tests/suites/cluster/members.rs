@@ -21,7 +21,7 @@ use super::threads;
 async fn quorum(
     client: &mut ClusterClient,
     via: NodeId,
-    wanted: impl Fn(&PartitionData) -> bool,
+    condition: impl Fn(&PartitionData) -> bool,
 ) -> PartitionData {
     let request = m::DescribeQuorumRequest {
         topics: vec![describe_quorum_request::TopicData {
@@ -33,9 +33,9 @@ async fn quorum(
     };
     let mut last = None;
     for _ in 0..2_000 {
-        if let Ok(mut answer) = client.call(via, 2, &request).await {
-            let partition = answer.topics.remove(0).partitions.remove(0);
-            if partition.error_code == 0 && wanted(&partition) {
+        if let Ok(mut response) = client.call(via, 2, &request).await {
+            let partition = response.topics.remove(0).partitions.remove(0);
+            if partition.error_code == 0 && condition(&partition) {
                 return partition;
             }
             last = Some(partition);
@@ -66,9 +66,9 @@ pub async fn reassign(
         }],
         ..Default::default()
     };
-    let answer = client.call(via, 1, &request).await.unwrap();
-    assert_eq!(answer.error_code, 0, "{answer:?}");
-    ErrorCode::from_code(answer.responses[0].partitions[0].error_code)
+    let response = client.call(via, 1, &request).await.unwrap();
+    assert_eq!(response.error_code, 0, "{response:?}");
+    ErrorCode::from_code(response.responses[0].partitions[0].error_code)
 }
 
 pub async fn until_on(cluster: &TestCluster, topic: &str, replicas: &[NodeId]) {
@@ -78,10 +78,10 @@ pub async fn until_on(cluster: &TestCluster, topic: &str, replicas: &[NodeId]) {
             let partition = image.partition(topic, 0);
             partition.is_some_and(|partition| {
                 let mut isr = partition.isr.clone();
-                let mut wanted = replicas.to_vec();
+                let mut expected = replicas.to_vec();
                 isr.sort_unstable();
-                wanted.sort_unstable();
-                partition.replicas == replicas && !partition.is_reassigning() && isr == wanted
+                expected.sort_unstable();
+                partition.replicas == replicas && !partition.is_reassigning() && isr == expected
             })
         })
         .await;
@@ -93,8 +93,8 @@ fn a_node_that_is_only_a_broker_follows_the_quorum_and_takes_replicas() {
         let cluster = ClusterBuilder::new(4).voters(3).start().await;
         let mut client = cluster.client("admin");
         for via in cluster.ids() {
-            let told = quorum(&mut client, via, |told| ids(&told.observers) == [4]).await;
-            assert_eq!(ids(&told.current_voters), [1, 2, 3]);
+            let status = quorum(&mut client, via, |status| ids(&status.observers) == [4]).await;
+            assert_eq!(ids(&status.current_voters), [1, 2, 3]);
         }
         let topic = cluster.create_topic("orders", 1, 1).await;
         let first = topic.produce(0, "a").await;
@@ -141,8 +141,8 @@ fn a_replica_that_fetches_before_its_leader_knows_it_joins_the_isr() {
 
 async fn has_log(client: &mut ClusterClient, node: NodeId, topic: &str) -> bool {
     let request = m::DescribeLogDirsRequest { topics: None, ..Default::default() };
-    let answer = client.call(node, 4, &request).await.unwrap();
-    let mut topics = answer.results.iter().flat_map(|dir| &dir.topics);
+    let response = client.call(node, 4, &request).await.unwrap();
+    let mut topics = response.results.iter().flat_map(|dir| &dir.topics);
     topics.any(|found| found.name == topic)
 }
 
@@ -152,17 +152,18 @@ fn a_separate_metadata_directory_has_its_own_id() {
         let builder = ClusterBuilder::new(3).set("metadata.log.dir", "/metadata");
         let cluster = builder.start().await;
         let mut client = cluster.client("admin");
-        let directories = |told: &PartitionData| -> Vec<Uuid> {
-            let voters = told.current_voters.iter();
+        let directories = |status: &PartitionData| -> Vec<Uuid> {
+            let voters = status.current_voters.iter();
             voters.map(|voter| voter.replica_directory_id).collect()
         };
-        let all = |told: &PartitionData| told.current_voters.len() == 3;
+        let all = |status: &PartitionData| status.current_voters.len() == 3;
         let before = directories(&quorum(&mut client, 1, all).await);
         assert!(before.iter().all(|id| !id.is_zero()));
         cluster.kill(2);
         cluster.restart(2).await;
-        let told = quorum(&mut client, 2, |told| all(told) && directories(told) == before).await;
-        assert!(told.observers.is_empty());
+        let status =
+            quorum(&mut client, 2, |status| all(status) && directories(status) == before).await;
+        assert!(status.observers.is_empty());
         cluster.shutdown().await;
     });
 }
@@ -223,8 +224,8 @@ fn a_preferred_leader_is_elected_on_request() {
             ..Default::default()
         };
         let mut client = cluster.client("admin");
-        let answer = client.call(preferred, 2, &request).await.unwrap();
-        let result = &answer.replica_election_results[0].partition_result[0];
+        let response = client.call(preferred, 2, &request).await.unwrap();
+        let result = &response.replica_election_results[0].partition_result[0];
         assert_eq!(ErrorCode::from_code(result.error_code), ErrorCode::None);
         assert_eq!(cluster.leader_of("orders", 0).unwrap().0, preferred);
         topic.produce(0, "c").await;
@@ -239,7 +240,7 @@ fn a_node_that_lost_its_disk_rejoins_as_a_new_voter_and_gets_its_replicas() {
         let topic = cluster.create_topic("orders", 1, 3).await;
         let first = topic.produce(0, "a").await;
         let mut client = cluster.client("admin");
-        let all = |told: &PartitionData| told.current_voters.len() == 3;
+        let all = |status: &PartitionData| status.current_voters.len() == 3;
         let before = quorum(&mut client, 1, all).await;
         let lost = topic.leader(0).await;
         cluster.kill(lost);
@@ -247,19 +248,20 @@ fn a_node_that_lost_its_disk_rejoins_as_a_new_voter_and_gets_its_replicas() {
         cluster.disk(lost).remove_dir_all(Path::new("/data")).unwrap();
         cluster.restart(lost).await;
         let others: Vec<NodeId> = cluster.ids().filter(|id| *id != lost).collect();
-        let directory = |told: &PartitionData, id: NodeId| {
-            let voters = told.current_voters.iter();
+        let directory = |status: &PartitionData, id: NodeId| {
+            let voters = status.current_voters.iter();
             let mut of = voters.filter(|voter| voter.replica_id == id);
             of.next().map(|voter| voter.replica_directory_id)
         };
         let old = directory(&before, lost);
         // All voters must have the change. Until then, an election would wait for the replaced voter.
-        let is_known = |told: &PartitionData| {
-            let ends = told.current_voters.iter().map(|one| one.log_end_offset);
+        let is_known = |status: &PartitionData| {
+            let ends = status.current_voters.iter().map(|one| one.log_end_offset);
             ends.collect::<BTreeSet<_>>().len() == 1
         };
-        let votes_again =
-            |told: &PartitionData| all(told) && directory(told, lost) != old && is_known(told);
+        let votes_again = |status: &PartitionData| {
+            all(status) && directory(status, lost) != old && is_known(status)
+        };
         let after = quorum(&mut client, others[0], votes_again).await;
         for id in &others {
             assert_eq!(directory(&after, *id), directory(&before, *id));

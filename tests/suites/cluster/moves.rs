@@ -32,11 +32,11 @@ async fn two_directories() -> (TestCluster, Arc<TestTopic>, ClusterClient) {
 }
 
 /// The directories of a replica, which must be listed exactly once, and of its future replica.
-async fn places(client: &mut ClusterClient, node: NodeId) -> (String, Option<String>) {
+async fn replica_dirs(client: &mut ClusterClient, node: NodeId) -> (String, Option<String>) {
     let request = m::DescribeLogDirsRequest { topics: None, ..Default::default() };
-    let answer = client.call(node, 4, &request).await.unwrap();
+    let response = client.call(node, 4, &request).await.unwrap();
     let (mut place, mut future) = (Vec::new(), None);
-    for dir in answer.results {
+    for dir in response.results {
         for topic in dir.topics.iter().filter(|topic| topic.name == "orders") {
             for partition in &topic.partitions {
                 match partition.is_future_key {
@@ -65,8 +65,8 @@ async fn move_to(client: &mut ClusterClient, node: NodeId, dir: &str) -> ErrorCo
         }],
         ..Default::default()
     };
-    let answer = client.call(node, 2, &request).await.unwrap();
-    ErrorCode::from_code(answer.results[0].partitions[0].error_code)
+    let response = client.call(node, 2, &request).await.unwrap();
+    ErrorCode::from_code(response.results[0].partitions[0].error_code)
 }
 
 fn other(dir: &str) -> &'static str {
@@ -87,12 +87,12 @@ async fn set(client: &mut ClusterClient, resource: (i8, &str), key: &str, value:
         }],
         ..Default::default()
     };
-    let answer = client.call(1, 1, &request).await.unwrap();
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    let response = client.call(1, 1, &request).await.unwrap();
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// Waits until all nodes have applied the metadata changes so far.
-async fn all_have_heard(cluster: &TestCluster, name: &str) {
+async fn until_all_applied(cluster: &TestCluster, name: &str) {
     // Every node has a replica of a topic that was made later.
     cluster.create_topic(name, 1, 3).await.produce(0, "a").await;
 }
@@ -120,10 +120,10 @@ fn replicas_move_between_directories_under_load_and_the_metadata_follows() {
         let nowhere = move_to(&mut client, 1, "/three").await;
         assert_eq!(nowhere, ErrorCode::LogDirNotFound);
         for node in cluster.ids() {
-            let (from, _) = places(&mut client, node).await;
+            let (from, _) = replica_dirs(&mut client, node).await;
             let to = other(&from);
             assert_eq!(move_to(&mut client, node, to).await, ErrorCode::None);
-            while places(&mut client, node).await != (to.to_owned(), None) {
+            while replica_dirs(&mut client, node).await != (to.to_owned(), None) {
                 cluster.clock().sleep(Duration::from_millis(5)).await;
             }
             let directory = cluster.with_node(node, |node| {
@@ -154,7 +154,8 @@ fn a_replica_is_listed_once_while_its_move_completes() {
         for to in DIRS.repeat(100) {
             assert_eq!(move_to(&mut client, 1, to).await, ErrorCode::None);
             // Without a backoff, so that a request overlaps the end of the move.
-            let moved = async { while places(&mut client, 1).await != (to.to_owned(), None) {} };
+            let moved =
+                async { while replica_dirs(&mut client, 1).await != (to.to_owned(), None) {} };
             let moved = tokio::time::timeout(Duration::from_secs(60), moved).await;
             moved.expect("the move completes");
         }
@@ -170,7 +171,7 @@ fn a_move_that_a_kill_interrupts_resumes_after_the_restart() {
             orders.produce(0, &format!("{n} {}", "x".repeat(10_000))).await;
         }
         let node = orders.leader(0).await;
-        let (from, _) = places(&mut client, node).await;
+        let (from, _) = replica_dirs(&mut client, node).await;
         let to = other(&from);
         // The throttle allows a burst of one second's bytes.
         set(&mut client, (BROKER, &node.to_string()), RATE, "100000").await;
@@ -182,13 +183,13 @@ fn a_move_that_a_kill_interrupts_resumes_after_the_restart() {
             .await;
         assert_eq!(move_to(&mut client, node, to).await, ErrorCode::None);
         let moving = (from, Some(to.to_owned()));
-        assert_eq!(places(&mut client, node).await, moving);
+        assert_eq!(replica_dirs(&mut client, node).await, moving);
         cluster.kill(node);
         cluster.restart(node).await;
         let mut client = cluster.client("after");
-        assert_eq!(places(&mut client, node).await, moving);
+        assert_eq!(replica_dirs(&mut client, node).await, moving);
         set(&mut client, (BROKER, &node.to_string()), RATE, "100000000").await;
-        while places(&mut client, node).await != (to.to_owned(), None) {
+        while replica_dirs(&mut client, node).await != (to.to_owned(), None) {
             cluster.clock().sleep(Duration::from_millis(5)).await;
         }
         orders.produce(0, "last").await;
@@ -213,7 +214,7 @@ fn only_replicas_that_are_not_in_sync_are_throttled() {
         set(&mut client, (TOPIC, "orders"), replicas, "*").await;
         let synced = cluster.create_topic("synced", 1, 3).await;
         set(&mut client, (TOPIC, "synced"), replicas, "*").await;
-        all_have_heard(&cluster, "now").await;
+        until_all_applied(&cluster, "now").await;
         let all: Vec<NodeId> = cluster.ids().filter(|id| *id != from).collect();
         let to = [from, all[0]];
         let begun = cluster.clock().monotonic();
@@ -235,7 +236,7 @@ fn only_replicas_that_are_not_in_sync_are_throttled() {
         set(&mut client, (BROKER, ""), rate, "200000").await;
         let replicas = "follower.replication.throttled.replicas";
         set(&mut client, (TOPIC, "orders"), replicas, &format!("0:{}", all[1])).await;
-        all_have_heard(&cluster, "then").await;
+        until_all_applied(&cluster, "then").await;
         let to = [from, all[1]];
         let begun = cluster.clock().monotonic();
         let code = reassign(&mut client, 1, "orders", Some(&to)).await;

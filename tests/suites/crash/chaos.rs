@@ -50,7 +50,7 @@ enum Fault {
 use Fault::*;
 
 impl Fault {
-    fn takes(self, surroundings: Surroundings) -> bool {
+    fn is_possible_in(self, surroundings: Surroundings) -> bool {
         match self {
             CutOff | Mute | Apart => surroundings.network,
             Full => surroundings.volume != Volume::Shared,
@@ -81,11 +81,11 @@ struct Chaos {
 #[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn random_cluster_faults_lose_and_duplicate_no_acknowledged_record() {
     let (rounds, seed) = (number("ODEON_CHAOS_ROUNDS", 4), number("ODEON_CHAOS_SEED", 1));
-    let wanted = match number("ODEON_CHAOS_ALL", 0) {
+    let requested = match number("ODEON_CHAOS_ALL", 0) {
         0 => Surroundings::SHARED,
         _ => ALL,
     };
-    let (surroundings, left_out) = wanted.allowed();
+    let (surroundings, left_out) = requested.allowed();
     for why in &left_out {
         eprintln!("LEFT OUT, this machine does not allow it: {why}");
     }
@@ -123,7 +123,7 @@ fn random_cluster_faults_lose_and_duplicate_no_acknowledged_record() {
         assert_eq!(load.count("faults"), 0, "{:?}", load.ask("finish"));
         chaos.revive();
         let fault = chaos.choose(rounds);
-        chaos.hurt(fault);
+        chaos.inject(fault);
         let since = Instant::now();
         let before = load.count("acked");
         acked = acked_beyond(&mut load, before, || chaos.revive());
@@ -162,17 +162,17 @@ impl Chaos {
 
     /// Chooses at random among the faults that this machine allows.
     fn draw(&self, from: &[Fault]) -> Fault {
-        let possible = from.iter().filter(|fault| fault.takes(self.surroundings));
+        let possible = from.iter().filter(|fault| fault.is_possible_in(self.surroundings));
         let possible: Vec<Fault> = possible.copied().collect();
         possible[self.rng.below(possible.len() as u64) as usize]
     }
 
-    fn a_while(&self) -> Duration {
+    fn random_duration(&self) -> Duration {
         Duration::from_millis(200 + self.rng.below(3_800))
     }
 
     /// Injects a fault and ends it. A single killed or stopped node stays down.
-    fn hurt(&mut self, fault: Fault) {
+    fn inject(&mut self, fault: Fault) {
         *self.tally.faults.entry(fault).or_default() += 1;
         let victim = 1 + self.rng.below(3) as i32;
         match fault {
@@ -190,18 +190,18 @@ impl Chaos {
                 let kinds = [&[Kill][..], &[Pause], &[CutOff, Mute, Full, Pause]];
                 let faults = kinds.map(|kinds| self.draw(kinds));
                 let nodes = [0, 1, 2].map(|next| 1 + (victim + next) % 3);
-                self.suffer(&nodes.into_iter().zip(faults).collect::<Vec<_>>());
+                self.inject_together(&nodes.into_iter().zip(faults).collect::<Vec<_>>());
             }
-            Kill | Pause | CutOff | Mute | Apart | Full => self.suffer(&[(victim, fault)]),
+            Kill | Pause | CutOff | Mute | Apart | Full => self.inject_together(&[(victim, fault)]),
         }
     }
 
     /// Faults that begin together, last a while, and end together.
-    fn suffer(&mut self, faults: &[(i32, Fault)]) {
+    fn inject_together(&mut self, faults: &[(i32, Fault)]) {
         for (victim, fault) in faults {
             self.begin(*victim, *fault);
         }
-        let until = Instant::now() + self.a_while();
+        let until = Instant::now() + self.random_duration();
         let has_end = faults.iter().any(|(_, fault)| *fault != Kill);
         while has_end && Instant::now() < until {
             for (victim, _) in faults.iter().filter(|(_, fault)| *fault == Full) {

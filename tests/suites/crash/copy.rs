@@ -36,7 +36,7 @@ const COPIES: [(&str, GroupProtocol); 3] = [
 const COPIERS: usize = 2;
 /// Longer than anything here may take, a session time-out included.
 const LIMIT: Duration = Duration::from_secs(120);
-const MOMENT: Duration = Duration::from_millis(50);
+const INTERVAL: Duration = Duration::from_millis(50);
 
 /// What is done to the cluster.
 #[derive(Debug, Clone, Copy)]
@@ -95,7 +95,7 @@ fn a_transactional_copy_has_each_record_once_across_node_failures() {
                     .iter()
                     .all(|(_, _, copiers)| copiers.iter().all(|one| !one.is_finished()));
             assert!(is_well, "nothing is copied any more: {copies:?}");
-            std::thread::sleep(MOMENT);
+            std::thread::sleep(INTERVAL);
         }
     };
     until_more([0; 3]);
@@ -106,7 +106,7 @@ fn a_transactional_copy_has_each_record_once_across_node_failures() {
         let victim = runtime.block_on(victim(&client, &rng));
         match fault {
             Fault::Kill => cluster.node(victim).kill(),
-            Fault::Move => runtime.block_on(give_away(&client)),
+            Fault::Move => runtime.block_on(move_leaders(&client)),
             Fault::Pause => cluster.node(victim).signal("STOP"),
             Fault::Stop => drop(cluster.node(victim).stop("TERM")),
         }
@@ -202,19 +202,19 @@ impl Copier {
         let config = TransactionalConfig::new(&*self.id);
         let producer = self.client.transactional_producer(config).await;
         let mut producer = producer.expect("the id is free");
-        let mut must_go_back = false;
+        let mut must_rewind = false;
         while !self.work.is_over.load(Ordering::Relaxed) {
-            match self.copy(&mut consumer, &mut producer, must_go_back).await {
-                Ok(false) => must_go_back = false,
+            match self.copy(&mut consumer, &mut producer, must_rewind).await {
+                Ok(false) => must_rewind = false,
                 Ok(true) => {
-                    must_go_back = false;
+                    must_rewind = false;
                     self.work.committed.fetch_add(1, Ordering::Relaxed);
                 }
                 Err(error) => {
                     let is_passing = matches!(error, ClientError::TransactionAborted { .. });
                     assert!(is_passing || error.is_retriable(), "{}: {error}", self.id);
                     self.work.aborted.fetch_add(1, Ordering::Relaxed);
-                    must_go_back = true;
+                    must_rewind = true;
                 }
             }
         }
@@ -227,11 +227,11 @@ impl Copier {
         &self,
         consumer: &mut Consumer,
         producer: &mut TransactionalProducer,
-        must_go_back: bool,
+        must_rewind: bool,
     ) -> Result<bool, ClientError> {
         // `begin` also completes the previous transaction, and only then are the committed offsets known.
         let transaction = producer.begin().await?;
-        if must_go_back {
+        if must_rewind {
             consumer.seek_to_committed().await?;
         }
         let records = consumer.poll(Duration::from_secs(1)).await?;
@@ -268,12 +268,12 @@ async fn victim(client: &Client, rng: &Rng) -> NodeId {
         if let Some(leader) = found.partition(partition).and_then(|one| one.leader) {
             return leader;
         }
-        sleep(MOMENT).await;
+        sleep(INTERVAL).await;
     }
 }
 
 /// Makes the second replica of each partition the preferred one, and the preferred ones the leaders.
-async fn give_away(client: &Client) {
+async fn move_leaders(client: &Client) {
     let admin = client.admin();
     let cluster = admin.cluster().await.expect("a node answers");
     let mut placements = Vec::new();

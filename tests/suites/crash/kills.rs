@@ -106,8 +106,8 @@ pub(super) fn acked_beyond(load: &mut Load, acked: u64, mut meanwhile: impl FnMu
 
 /// The log file that partition `index` appends to.
 fn active_segment(node: &NodeProcess, index: u32) -> PathBuf {
-    let folder = node.data().join(format!("kills-{index}"));
-    let files = std::fs::read_dir(folder).expect("the partition has a folder");
+    let directory = node.data().join(format!("kills-{index}"));
+    let files = std::fs::read_dir(directory).expect("the partition has a folder");
     let logs = files.map(|file| file.expect("a name").path());
     let mut logs: Vec<PathBuf> = logs
         .filter(|path| path.extension().is_some_and(|extension| extension == "log"))

@@ -59,7 +59,7 @@ impl Shape {
 pub(super) struct Load {
     _child: odeon_launcher::Process,
     commands: ChildStdin,
-    answers: BufReader<ChildStdout>,
+    replies: BufReader<ChildStdout>,
 }
 
 impl Load {
@@ -84,8 +84,8 @@ impl Load {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("Python runs");
         let commands = child.stdin.take().expect("it is piped");
-        let answers = BufReader::new(child.stdout.take().expect("it is piped"));
-        let mut load = Self { _child: child.into(), commands, answers };
+        let replies = BufReader::new(child.stdout.take().expect("it is piped"));
+        let mut load = Self { _child: child.into(), commands, replies };
         load.ask("status");
         load
     }
@@ -94,7 +94,7 @@ impl Load {
     pub(super) fn ask(&mut self, command: &str) -> Value {
         writeln!(self.commands, "{command}").expect("the load listens");
         let mut line = String::new();
-        self.answers.read_line(&mut line).expect("the load answers");
+        self.replies.read_line(&mut line).expect("the load answers");
         serde_json::from_str(&line).unwrap_or_else(|error| panic!("{command}: {line:?}: {error}"))
     }
 

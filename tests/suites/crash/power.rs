@@ -247,7 +247,7 @@ impl Run {
     }
 
     /// Runs random steps and a restart four times. Returns the states after each restart.
-    fn go(mut self, bug: Option<IgnoredSync>) -> Result<String, String> {
+    fn simulate(mut self, bug: Option<IgnoredSync>) -> Result<String, String> {
         if let Some(bug) = bug {
             self.disk.ignore_sync(bug);
         }
@@ -288,9 +288,9 @@ impl Known {
         let from = self.start.max(start).min(end);
         let found = read_from(log, from).map_err(|error| format!("log: {error}"))?;
         let inside = |batch: &&Batch| batch.0 + i64::from(batch.1) > from && batch.0 < end;
-        let wanted: Vec<Batch> = self.batches.iter().filter(inside).copied().collect();
-        if found != wanted {
-            return Err(format!("log: from {from}: {found:?}, not {wanted:?}"));
+        let expected: Vec<Batch> = self.batches.iter().filter(inside).copied().collect();
+        if found != expected {
+            return Err(format!("log: from {from}: {found:?}, not {expected:?}"));
         }
         self.batches.retain(|batch| batch.0 < end);
         (self.start, self.end, self.acked) = (start, end, log.view().flushed());
@@ -317,7 +317,7 @@ fn read_from(log: &Log, mut offset: i64) -> Result<Vec<Batch>, Box<dyn std::erro
 #[test]
 fn power_cuts_lose_nothing_acknowledged_of_many_partitions() {
     for seed in 0..number("ODEON_POWER_SEEDS", 100) {
-        if let Err(what) = Run::new(seed).go(None) {
+        if let Err(what) = Run::new(seed).simulate(None) {
             panic!("seed {seed}: {what}");
         }
     }
@@ -327,7 +327,7 @@ fn power_cuts_lose_nothing_acknowledged_of_many_partitions() {
 fn missing_syncs_are_found_in_the_log_and_in_the_checkpoints() {
     for bug in [IgnoredSync::Files, IgnoredSync::Dirs, IgnoredSync::Renames] {
         let mut missing = vec!["log", "checkpoint"];
-        let mut faults = (0..150).filter_map(|seed| Run::new(seed).go(Some(bug)).err());
+        let mut faults = (0..150).filter_map(|seed| Run::new(seed).simulate(Some(bug)).err());
         let all_found = faults.any(|fault| {
             missing.retain(|place| !fault.starts_with(*place));
             missing.is_empty()
@@ -339,7 +339,7 @@ fn missing_syncs_are_found_in_the_log_and_in_the_checkpoints() {
 #[test]
 fn the_same_seed_gives_the_same_history_of_many_partitions() {
     for seed in 0..20 {
-        let (one, other) = (Run::new(seed).go(None), Run::new(seed).go(None));
+        let (one, other) = (Run::new(seed).simulate(None), Run::new(seed).simulate(None));
         assert_eq!(one, other, "seed {seed}");
     }
 }

@@ -27,7 +27,7 @@ async fn connect(node: &NodeProcess) -> RawConnection {
 }
 
 /// Kills the node, restarts it and connects to it.
-async fn die(node: &mut NodeProcess) -> RawConnection {
+async fn kill_and_restart(node: &mut NodeProcess) -> RawConnection {
     node.kill();
     node.start_again();
     connect(node).await
@@ -58,8 +58,8 @@ async fn set_config(connection: &mut RawConnection, topic: &str, name: &str, val
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let answer = connection.call(1, &request).await;
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    let response = connection.call(1, &request).await;
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 async fn config(connection: &mut RawConnection, topic: &str, name: &str) -> Option<String> {
@@ -90,8 +90,8 @@ async fn commit(connection: &mut RawConnection, topic: &str, offset: i64) {
         topics: vec![topic],
         ..Default::default()
     };
-    let answer = connection.call(8, &request).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0, "{answer:?}");
+    let response = connection.call(8, &request).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, 0, "{response:?}");
 }
 
 async fn committed(connection: &mut RawConnection, topic: &str) -> i64 {
@@ -106,9 +106,9 @@ async fn committed(connection: &mut RawConnection, topic: &str) -> i64 {
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    let answer = connection.call(7, &request).await;
-    assert_eq!(answer.error_code, 0, "{answer:?}");
-    answer.topics[0].partitions[0].committed_offset
+    let response = connection.call(7, &request).await;
+    assert_eq!(response.error_code, 0, "{response:?}");
+    response.topics[0].partitions[0].committed_offset
 }
 
 async fn end_offset(connection: &mut RawConnection, topic: &str) -> i64 {
@@ -119,9 +119,9 @@ async fn end_offset(connection: &mut RawConnection, topic: &str) -> i64 {
 
 async fn producer_id(connection: &mut RawConnection) -> i64 {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
-    let answer = connection.call(4, &request).await;
-    assert_eq!(answer.error_code, 0, "{answer:?}");
-    answer.producer_id
+    let response = connection.call(4, &request).await;
+    assert_eq!(response.error_code, 0, "{response:?}");
+    response.producer_id
 }
 
 #[tokio::test]
@@ -130,29 +130,29 @@ async fn acknowledged_metadata_survives_an_immediate_kill() {
     let mut connection = connect(&node).await;
     let id = create_topic(&mut connection, "orders", 3, &[("retention.ms", "7200000")]).await;
 
-    let mut connection = die(&mut node).await;
+    let mut connection = kill_and_restart(&mut node).await;
     let found = describe(&mut connection, "orders").await;
     assert_eq!((found.topic_id, found.partitions.len()), (id, 3));
     let value = config(&mut connection, "orders", "retention.ms").await;
     assert_eq!(value.as_deref(), Some("7200000"));
     set_config(&mut connection, "orders", "retention.ms", "3600000").await;
 
-    let mut connection = die(&mut node).await;
+    let mut connection = kill_and_restart(&mut node).await;
     let value = config(&mut connection, "orders", "retention.ms").await;
     assert_eq!(value.as_deref(), Some("3600000"));
     let first = producer_id(&mut connection).await;
 
-    let mut connection = die(&mut node).await;
+    let mut connection = kill_and_restart(&mut node).await;
     assert!(producer_id(&mut connection).await > first);
     let request = DeleteTopicsRequest {
         topic_names: vec!["orders".to_owned()],
         timeout_ms: 10_000,
         ..Default::default()
     };
-    let answer = connection.call(5, &request).await;
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    let response = connection.call(5, &request).await;
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 
-    let mut connection = die(&mut node).await;
+    let mut connection = kill_and_restart(&mut node).await;
     assert_eq!(describe(&mut connection, "orders").await.error_code, 3);
     let again = create_topic(&mut connection, "orders", 1, &[]).await;
     assert_ne!(again, id);
@@ -169,14 +169,14 @@ async fn acknowledged_records_and_commits_survive_an_immediate_kill() {
         let sent = batch_of((4_000, 0, round as i32 * 2), &["a", "b"]);
         let done = produce(&mut connection, "orders", 0, sent.clone()).await;
         assert_eq!((done.error_code, done.base_offset), (0, round * 2), "{done:?}");
-        connection = die(&mut node).await;
+        connection = kill_and_restart(&mut node).await;
         assert_eq!(end_offset(&mut connection, "orders").await, round * 2 + 2);
         // A retry, as from a client that did not receive the response.
         let again = produce(&mut connection, "orders", 0, sent).await;
         assert_eq!((again.error_code, again.base_offset), (0, round * 2), "{again:?}");
         find_coordinator(&mut connection, "readers").await;
         commit(&mut connection, "orders", round + 1).await;
-        connection = die(&mut node).await;
+        connection = kill_and_restart(&mut node).await;
         assert_eq!(committed(&mut connection, "orders").await, round + 1);
         assert_eq!(end_offset(&mut connection, "orders").await, round * 2 + 2);
     }
@@ -233,16 +233,16 @@ async fn a_clean_stop_waits_for_no_handover_and_the_next_start_recovers_nothing(
 #[test]
 fn a_second_node_on_the_same_port_or_directory_fails_and_the_first_continues() {
     let mut node = NodeProcess::start(&[]);
-    let said = |output: std::process::Output| {
+    let error_of = |output: std::process::Output| {
         assert!(!output.status.success() && output.status.code().is_some(), "{output:?}");
         assert!(output.stdout.is_empty(), "{output:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     let other = node.home().join("other").display().to_string();
-    let port = said(node.rival(true, &[("log.dirs", &other)]));
+    let port = error_of(node.rival(true, &[("log.dirs", &other)]));
     let address = node.address().to_string();
     assert!(port.contains(&address) && port.contains("in use"), "{port}");
-    let directory = said(node.rival(false, &[]));
+    let directory = error_of(node.rival(false, &[]));
     let data = node.data().display().to_string();
     assert!(directory.contains(&data), "{directory}");
     assert!(!directory.contains("panicked") && directory.lines().count() < 5, "{directory}");

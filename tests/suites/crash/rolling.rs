@@ -11,7 +11,7 @@ use super::load::{Load, Shape};
 const TIMES: u32 = 2;
 
 /// Waits until all replicas are in sync, as an operator does before restarting the next node.
-pub(crate) fn until_whole(cluster: &ClusterProcess) {
+pub(crate) fn until_in_sync(cluster: &ClusterProcess) {
     let begun = Instant::now();
     loop {
         let status = cluster.says(&["cluster", "status"]);
@@ -44,7 +44,7 @@ fn a_rolling_restart_fails_no_record_of_producers_at_their_defaults() {
         for id in 1..=3 {
             let before = load.count("acked");
             super::kills::acked_beyond(&mut load, before, || ());
-            until_whole(&cluster);
+            until_in_sync(&cluster);
             let (status, took) = cluster.node(id).stop("TERM");
             assert!(status.success(), "node {id}: {status}");
             slowest_stop = slowest_stop.max(took);

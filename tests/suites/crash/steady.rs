@@ -20,16 +20,16 @@ const BLOCKED: Duration = Duration::from_secs(2);
 
 /// The state that must not change.
 #[derive(Debug, PartialEq, Eq)]
-struct Standing {
+struct Snapshot {
     /// The term of the quorum: each election raises it.
     term: u64,
     /// Of each partition: the leader, its epoch, the ISR.
     leaders: Vec<(i32, i32, Vec<i32>)>,
     /// The nodes' log lines about elections, fencing and ISR changes.
-    told: Vec<String>,
+    logged: Vec<String>,
 }
 
-const TELLING: &[&str] = &[
+const EVENTS: &[&str] = &[
     "this node is the active controller",
     "no longer the active controller",
     "fenced brokers",
@@ -40,7 +40,7 @@ const TELLING: &[&str] = &[
     "panicked",
 ];
 
-fn standing(runtime: &tokio::runtime::Runtime, cluster: &ClusterProcess) -> Standing {
+fn snapshot(runtime: &tokio::runtime::Runtime, cluster: &ClusterProcess) -> Snapshot {
     let status = cluster.says(&["cluster", "status"]);
     let term = status["quorum"]["leader_epoch"].as_u64();
     let topic = |name: &str| MetadataRequestTopic {
@@ -52,25 +52,25 @@ fn standing(runtime: &tokio::runtime::Runtime, cluster: &ClusterProcess) -> Stan
         ..MetadataRequest::default()
     };
     let address = cluster.nodes()[0].address();
-    let answer = runtime.block_on(async {
+    let response = runtime.block_on(async {
         let mut connection = RawConnection::open(address).await;
         connection.call(12, &request).await
     });
     let mut leaders = Vec::new();
-    for mut topic in answer.topics {
+    for mut topic in response.topics {
         topic.partitions.sort_by_key(|each| each.partition_index);
         for mut each in topic.partitions {
             each.isr_nodes.sort_unstable();
             leaders.push((each.leader_id, each.leader_epoch, each.isr_nodes));
         }
     }
-    let mut told = Vec::new();
+    let mut logged = Vec::new();
     for node in cluster.nodes() {
         let log = node.log();
-        let lines = log.lines().filter(|line| TELLING.iter().any(|words| line.contains(words)));
-        told.extend(lines.map(|line| format!("node {}: {line}", node.id())));
+        let lines = log.lines().filter(|line| EVENTS.iter().any(|words| line.contains(words)));
+        logged.extend(lines.map(|line| format!("node {}: {line}", node.id())));
     }
-    Standing { term: term.expect("a number"), leaders, told }
+    Snapshot { term: term.expect("a number"), leaders, logged }
 }
 
 #[test]
@@ -111,8 +111,8 @@ fn full_load_causes_no_election_or_fencing() {
     // The summary of ISR changes at info level is delayed.
     let logger = "odeon_actors_partition::partition::leader::actor::insync";
     cluster.says(&["cluster", "log-level", "debug", "--logger", logger]);
-    let before = standing(&runtime, &cluster);
-    let (begun, mut told) = (Instant::now(), Instant::now());
+    let before = snapshot(&runtime, &cluster);
+    let (begun, mut printed_at) = (Instant::now(), Instant::now());
     let mut blocked = 0;
     while begun.elapsed() < Duration::from_secs(seconds) {
         if blocks {
@@ -123,15 +123,15 @@ fn full_load_causes_no_election_or_fencing() {
             blocked += 1;
         }
         sleep(BLOCKED);
-        if told.elapsed() > Duration::from_secs(60) {
-            told = Instant::now();
+        if printed_at.elapsed() > Duration::from_secs(60) {
+            printed_at = Instant::now();
             eprintln!("{:?}, {blocked} blocks: {}", begun.elapsed(), load.ask("status"));
         }
     }
     let report = load.ask("status");
-    let after = standing(&runtime, &cluster);
+    let after = snapshot(&runtime, &cluster);
     let report_end = load.ask("finish");
-    let news: Vec<_> = after.told.iter().filter(|line| !before.told.contains(line)).collect();
+    let news: Vec<_> = after.logged.iter().filter(|line| !before.logged.contains(line)).collect();
     eprintln!(
         "{:?}, a disk blocked {blocked} times for {BLOCKED:?}: {} elections, {} lines of news; {report}",
         begun.elapsed(),

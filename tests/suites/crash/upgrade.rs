@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 
 use super::kills::acked_beyond;
 use super::load::{Load, Shape};
-use super::rolling::until_whole;
+use super::rolling::until_in_sync;
 use crate::share_groups::{fill_queue, progress, work};
 use crate::upgrade::{
     Release, connect, describe, eventually, read_partition, released_binary, start_released_cluster,
@@ -61,7 +61,7 @@ fn a_released_broker_restarts_against_upgraded_controllers() {
     broker.set_binary(&released_binary());
     broker.start_again();
     for id in 1..=3 {
-        until_whole(&cluster);
+        until_in_sync(&cluster);
         let node = cluster.node(id);
         assert!(node.stop("TERM").0.success(), "node {id}");
         node.set_binary(binary());
@@ -141,7 +141,7 @@ async fn reassignments_continue_through_a_rolling_upgrade() {
 async fn queues_are_enabled_only_after_every_node_is_upgraded() {
     let mut cluster = start_released_cluster(Release::FIRST);
     let at = &cluster.bootstrap();
-    until_whole(&cluster);
+    until_in_sync(&cluster);
     cluster.says(&["topic", "create", "jobs", "--partitions", "3"]);
     fill_queue(at);
     let level = FeatureUpdateKey {
@@ -158,7 +158,7 @@ async fn queues_are_enabled_only_after_every_node_is_upgraded() {
         assert!(node.stop("TERM").0.success(), "node {id}");
         node.set_binary(binary());
         node.start_again();
-        until_whole(&cluster);
+        until_in_sync(&cluster);
     }
     let reset: Vec<_> =
         "group reset-offsets workers -t jobs --to 0 --share --execute".split(' ').collect();
@@ -167,13 +167,13 @@ async fn queues_are_enabled_only_after_every_node_is_upgraded() {
 
     let raised = cluster.says(&["cluster", "upgrade"]).to_string();
     assert!(raised.contains("share.version") && raised.contains("streams.version"), "{raised}");
-    until_whole(&cluster);
+    until_in_sync(&cluster);
     work(at, 10, &[2, 7]).await;
     for id in 1..=3 {
         cluster.node(id).kill();
     }
     cluster.start_all();
-    until_whole(&cluster);
+    until_in_sync(&cluster);
     assert_eq!(progress(at), [Some(2), Some(2)]);
     assert_eq!(work(at, 2, &[]).await, [2, 7]);
 }

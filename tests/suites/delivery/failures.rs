@@ -10,10 +10,10 @@ async fn an_unacknowledged_batch_or_an_invalid_configuration_ends_the_subscripti
     write(&client, 0..2).await;
     let (sender, _seen) = mpsc::unbounded_channel();
     let mut config = config("g");
-    let error = client.deliver(config.clone(), Refusing(sender.clone())).failed().await;
+    let error = client.deliver(config.clone(), Rejecting(sender.clone())).failed().await;
     assert!(matches!(error, ClientError::Unprocessed { offset: 0, .. }), "{error}");
     config.group.topic_pattern = Some(".*".to_owned());
-    let error = client.deliver(config, Refusing(sender)).failed().await;
+    let error = client.deliver(config, Rejecting(sender)).failed().await;
     assert!(matches!(error, ClientError::InvalidConfig(_)), "{error}");
 }
 
@@ -22,15 +22,15 @@ async fn a_stop_commits_and_leaves_although_the_actor_and_the_listener_hang() {
     let (_node, client) = start().await;
     write(&client, 0..5).await;
     let (seen, mut offsets) = mpsc::unbounded_channel();
-    let may_go_on = Arc::new(tokio::sync::Notify::new());
-    may_go_on.notify_one();
+    let may_continue = Arc::new(tokio::sync::Notify::new());
+    may_continue.notify_one();
     let mut config = config("g");
     config.group.listener = Some(RebalanceListener::new(|change| async move {
         if !matches!(change, odeon_client::Rebalance::Assigned(_)) {
             std::future::pending::<()>().await;
         }
     }));
-    let subscription = client.deliver(config, Slow { seen, may_go_on });
+    let subscription = client.deliver(config, Slow { seen, may_continue });
     while next(&mut offsets).await < 4 {}
     subscription.stop_with_timeout(Duration::ZERO).await;
     assert_eq!(committed(&client, "g").await, 1);

@@ -6,19 +6,19 @@ use super::*;
 async fn a_producer_actor_writes_in_order_and_replies_with_the_offsets() {
     let (_node, client) = start().await;
     let producer = ProducerActor::new(client.producer(Default::default()).unwrap());
-    let (orders, life) = Actor::spawn(None, producer, ()).await.unwrap();
-    let mut answers = Vec::new();
+    let (orders, task) = Actor::spawn(None, producer, ()).await.unwrap();
+    let mut replies = Vec::new();
     for number in 0..100 {
-        let (written, answer) = oneshot::channel();
+        let (written, reply) = oneshot::channel();
         let record = Record::to(TOPIC).value(number.to_string());
         orders.cast(Produce(record, written.into())).unwrap();
-        answers.push(answer);
+        replies.push(reply);
     }
     // What is in the mailbox is written before the actor ends.
     orders.drain().unwrap();
-    life.await.unwrap();
-    for (offset, answer) in answers.into_iter().enumerate() {
-        let written = answer.await.unwrap().unwrap();
+    task.await.unwrap();
+    for (offset, reply) in replies.into_iter().enumerate() {
+        let written = reply.await.unwrap().unwrap();
         assert_eq!(written.offset, i64::try_from(offset).unwrap());
     }
 }
@@ -45,11 +45,11 @@ async fn an_actor_takes_no_more_records_than_its_producer_has_memory_for() {
     // Without a leader, this record keeps its buffer memory, so the next one is rejected.
     let (written, mut first) = oneshot::channel();
     orders.cast(Produce(record.clone(), written.into())).unwrap();
-    let refused = call!(orders, Produce, record).unwrap();
-    let text = refused.unwrap_err().to_string();
+    let rejected = call!(orders, Produce, record).unwrap();
+    let text = rejected.unwrap_err().to_string();
     assert!(text.contains("producer buffer memory"), "{text}");
-    let answer = first.try_recv();
-    assert!(matches!(answer, Err(TryRecvError::Empty)), "{answer:?}");
+    let reply = first.try_recv();
+    assert!(matches!(reply, Err(TryRecvError::Empty)), "{reply:?}");
     orders.stop(None);
     for node in nodes {
         node.abandon().await;
@@ -64,8 +64,8 @@ fn an_actix_actor_sends_by_a_recipient() {
         let producer = ProducerActor::new(client.producer(Default::default()).unwrap());
         let orders: actix::Recipient<Record> = actix::Actor::start(producer).recipient();
         let sent: Vec<_> = (0..40).map(|_| orders.send(Record::to(TOPIC).value("x"))).collect();
-        for (offset, answer) in sent.into_iter().enumerate() {
-            let written = answer.await.unwrap().unwrap();
+        for (offset, reply) in sent.into_iter().enumerate() {
+            let written = reply.await.unwrap().unwrap();
             assert_eq!(written.offset, i64::try_from(offset).unwrap());
         }
     });

@@ -25,10 +25,10 @@ impl From<Rebalanced> for Message {
 }
 
 /// Reports each message as text.
-struct Diary(mpsc::UnboundedSender<String>);
+struct Reporter(mpsc::UnboundedSender<String>);
 
 #[ractor::async_trait]
-impl Actor for Diary {
+impl Actor for Reporter {
     type Msg = Message;
     type State = Subscription;
     type Arguments = Client;
@@ -81,18 +81,18 @@ async fn an_actor_receives_assignments_before_their_records_and_revocations_afte
     let producer = client.producer(Default::default()).unwrap();
     let record = Record::to(TOPIC).partition(0).value("x");
     producer.send(record.clone()).await.unwrap();
-    let (told, mut first) = mpsc::unbounded_channel();
-    let _diary = Actor::spawn(None, Diary(told), client.clone()).await.unwrap();
+    let (report, mut first) = mpsc::unbounded_channel();
+    let _reporter = Actor::spawn(None, Reporter(report), client.clone()).await.unwrap();
     assert_eq!(next(&mut first).await, "assigned orders-0 orders-1");
     assert_eq!(next(&mut first).await, "orders-0@0");
-    let (told, mut second) = mpsc::unbounded_channel();
-    let (diary, life) = Actor::spawn(None, Diary(told), client.clone()).await.unwrap();
+    let (report, mut second) = mpsc::unbounded_channel();
+    let (reporter, task) = Actor::spawn(None, Reporter(report), client.clone()).await.unwrap();
     assert_eq!(next(&mut first).await, "revoked orders-1");
     assert_eq!(next(&mut second).await, "assigned orders-1");
     // Delivery continues for the partition that was not revoked.
     producer.send(record).await.unwrap();
     assert_eq!(next(&mut first).await, "orders-0@1");
-    diary.stop(None);
-    life.await.unwrap();
+    reporter.stop(None);
+    task.await.unwrap();
     assert_eq!(next(&mut first).await, "assigned orders-1");
 }

@@ -69,9 +69,9 @@ async fn a_producer_is_reached_from_another_process() {
         let written = call_t!(producer, Produce, LIMIT_MS, record).unwrap().unwrap();
         assert_eq!((&*written.topic, written.offset), (TOPIC, number));
     }
-    let refused = call_t!(producer, Produce, LIMIT_MS, Record::to("no/topic"));
-    let refused = refused.unwrap().unwrap_err();
-    assert!(matches!(refused, ClientError::Refused { .. }), "{refused:?}");
+    let rejected = call_t!(producer, Produce, LIMIT_MS, Record::to("no/topic"));
+    let rejected = rejected.unwrap().unwrap_err();
+    assert!(matches!(rejected, ClientError::Refused { .. }), "{rejected:?}");
 
     let client = Client::connect(bootstrap).await.unwrap();
     let mut consumer = client.consumer(ConsumerConfig::default());

@@ -207,7 +207,10 @@ fn a_follower_that_is_moved_away_with_a_conflict_keeps_its_files_and_the_leader_
             }
             assert_eq!(test.leader_after(3).await, 2);
             assert!(test.losses(2, false).contains("orders 0 lost 10 20\n"));
-            assert_eq!(super::removed_replicas::folders(&test.cluster, 3), ["orders-0 stray"]);
+            assert_eq!(
+                super::removed_replicas::partition_dirs(&test.cluster, 3),
+                ["orders-0 stray"]
+            );
         });
     }
 }

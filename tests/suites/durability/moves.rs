@@ -12,7 +12,7 @@ use odeon_tests::TestCluster;
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::records::batch_of;
 
-use super::removed_replicas::{builder, folders, reassign};
+use super::removed_replicas::{builder, partition_dirs, reassign};
 use super::{orders_on, pass, power_cycle, simulate};
 
 const UNCLEAN: &str = "unclean.leader.election.enable";
@@ -53,7 +53,7 @@ fn a_restart_during_a_move_loses_nothing_and_does_not_wait_for_the_copy() {
             cluster.heal();
             Box::pin(cluster.restart(3)).await;
             pass(&cluster, 10).await;
-            assert_eq!((leader(&cluster), folders(&cluster, 2)), (3, Vec::new()));
+            assert_eq!((leader(&cluster), partition_dirs(&cluster, 2)), (3, Vec::new()));
             assert_eq!(orders.fetch(0, 0).await, ["before", "during"]);
         });
     }
@@ -94,7 +94,7 @@ fn a_running_broker_keeps_a_log_that_an_unclean_election_has_removed() {
         cluster.heal();
         pass(&cluster, 10).await;
         assert_eq!(leader(&cluster), 3);
-        assert_eq!(folders(&cluster, 2), ["orders-0 stray"]);
+        assert_eq!(partition_dirs(&cluster, 2), ["orders-0 stray"]);
     });
 }
 

@@ -15,7 +15,7 @@ pub(super) fn builder() -> ClusterBuilder {
 }
 
 /// A node's directories of `orders`. That of a stray is `NAME stray`.
-pub(super) fn folders(cluster: &TestCluster, id: NodeId) -> Vec<String> {
+pub(super) fn partition_dirs(cluster: &TestCluster, id: NodeId) -> Vec<String> {
     let entries = cluster.disk(id).read_dir(Path::new("/data")).unwrap();
     let names = entries.into_iter().map(|entry| entry.name);
     let shorten = |name: String| match name.split_once('.') {
@@ -28,7 +28,7 @@ pub(super) fn folders(cluster: &TestCluster, id: NodeId) -> Vec<String> {
 async fn restart(cluster: &TestCluster, id: NodeId) -> Vec<String> {
     Box::pin(cluster.restart(id)).await;
     pass(cluster, 2).await;
-    folders(cluster, id)
+    partition_dirs(cluster, id)
 }
 
 pub(super) async fn reassign(cluster: &TestCluster, replicas: &[NodeId]) {
@@ -115,14 +115,14 @@ fn an_unaccepted_loss_moves_with_its_replica_even_if_the_broker_was_down() {
         orders_on(&cluster, &[2]).await.produce(0, "a").await;
         log(2).unwrap().record_loss(0..1).unwrap();
         reassign(&cluster, &[3, 1]).await;
-        assert_eq!(folders(&cluster, 2), [""; 0]);
+        assert_eq!(partition_dirs(&cluster, 2), [""; 0]);
         assert_eq!(log(3).unwrap().lost_ranges().pop(), Some(0..1));
         cluster.stop(3).await;
         reassign(&cluster, &[1]).await;
         restart(&cluster, 3).await;
         // A log that no replica has configured waits for the default delay.
         pass(&cluster, 60).await;
-        assert_eq!(folders(&cluster, 3), [""; 0]);
+        assert_eq!(partition_dirs(&cluster, 3), [""; 0]);
         assert_eq!(log(1).unwrap().lost_ranges().pop(), Some(0..1));
     });
 }

@@ -109,7 +109,7 @@ impl Nodes {
     }
 
     /// Injects a fault into a node.
-    pub fn hurt(&mut self, id: i32, fault: Fault) {
+    pub fn inject(&mut self, id: i32, fault: Fault) {
         match (fault, self) {
             (Fault::Kill, Self::Ours(cluster)) => cluster.node(id).kill(),
             (Fault::Kill, nodes) => nodes.signal(id, "KILL"),
@@ -126,7 +126,7 @@ impl Nodes {
     }
 
     /// Ends the fault of a node.
-    pub fn mend(&mut self, id: i32, fault: Fault) {
+    pub fn end_fault(&mut self, id: i32, fault: Fault) {
         match (fault, self) {
             (Fault::Kill, Self::Ours(cluster)) => drop(cluster.node(id).start_again()),
             (Fault::Kill, Self::Others { processes, .. }) => processes.extend(start_kafka(&[id])),

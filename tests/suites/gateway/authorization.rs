@@ -24,13 +24,13 @@ mod share_groups;
 mod transactions;
 
 /// One authorization check: the operation, the kind of resource and its name.
-type Question = (Operation, ResourceKind, String);
+type Check = (Operation, ResourceKind, String);
 
 /// Allows everything or nothing, and records the checks.
 #[derive(Debug, Default)]
 struct Recorder {
     denies: AtomicBool,
-    asked: Mutex<BTreeSet<Question>>,
+    checked: Mutex<BTreeSet<Check>>,
 }
 
 impl Authorizer for Recorder {
@@ -41,8 +41,8 @@ impl Authorizer for Recorder {
         resource: Resource<'_>,
     ) -> bool {
         assert_eq!((requester.principal, requester.host), ("User:ANONYMOUS", "127.0.0.1"));
-        let question = (operation, resource.kind, resource.name.to_owned());
-        self.asked.lock().unwrap().insert(question);
+        let check = (operation, resource.kind, resource.name.to_owned());
+        self.checked.lock().unwrap().insert(check);
         !self.denies.load(Ordering::SeqCst)
     }
 }
@@ -97,14 +97,14 @@ impl Table {
         make: impl Fn(Names) -> R,
         codes: impl Fn(&R::Response) -> Vec<i16>,
         expected: ErrorCode,
-        questions: &[(Operation, On)],
+        checks: &[(Operation, On)],
     ) {
         self.covered.insert(R::KEY);
         self.recorder.denies.store(true, Ordering::SeqCst);
         for names in [EXISTING, ABSENT] {
-            let answer = self.connection.call(version, &make(names)).await;
+            let response = self.connection.call(version, &make(names)).await;
             let found: Vec<ErrorCode> =
-                codes(&answer).into_iter().map(ErrorCode::from_code).collect();
+                codes(&response).into_iter().map(ErrorCode::from_code).collect();
             if found.is_empty() || found.iter().any(|code| *code != expected) {
                 let problem = format!("{} {names:?}: {found:?}, not {expected:?}", R::NAME);
                 self.failures.push(problem);
@@ -112,18 +112,18 @@ impl Table {
         }
         let names = if changes { ABSENT } else { EXISTING };
         self.recorder.denies.store(false, Ordering::SeqCst);
-        self.recorder.asked.lock().unwrap().clear();
+        self.recorder.checked.lock().unwrap().clear();
         self.connection.call(version, &make(names)).await;
-        let asked = std::mem::take(&mut *self.recorder.asked.lock().unwrap());
-        let wanted: BTreeSet<Question> =
-            questions.iter().map(|(operation, on)| question(*operation, *on, names)).collect();
-        if asked != wanted {
-            self.failures.push(format!("{}: asked {asked:?}, not {wanted:?}", R::NAME));
+        let checked = std::mem::take(&mut *self.recorder.checked.lock().unwrap());
+        let wanted: BTreeSet<Check> =
+            checks.iter().map(|(operation, on)| check(*operation, *on, names)).collect();
+        if checked != wanted {
+            self.failures.push(format!("{}: asked {checked:?}, not {wanted:?}", R::NAME));
         }
     }
 }
 
-fn question(operation: Operation, on: On, names: Names) -> Question {
+fn check(operation: Operation, on: On, names: Names) -> Check {
     let (kind, name) = match on {
         On::Topic => (ResourceKind::Topic, names.topic),
         On::Group => (ResourceKind::Group, names.group),

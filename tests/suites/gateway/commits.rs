@@ -45,8 +45,8 @@ pub(super) async fn committed(connection: &mut RawConnection) -> i64 {
         ..Default::default()
     };
     let request = m::OffsetFetchRequest { groups: vec![group], ..Default::default() };
-    let answer = connection.call(9, &request).await;
-    answer.groups[0].topics[0].partitions[0].committed_offset
+    let response = connection.call(9, &request).await;
+    response.groups[0].topics[0].partitions[0].committed_offset
 }
 
 /// How many batches the coordinators have written.
@@ -71,8 +71,8 @@ async fn commits_keep_their_order_and_share_their_writes() {
     let bytes: Vec<u8> = frames.flatten().collect();
     connection.send_bytes(&bytes).await;
     for id in 0..COMMITS {
-        let (answered, answer) = connection.answer::<m::OffsetCommitRequest>(9).await;
-        let code = answer.topics[0].partitions[0].error_code;
+        let (answered, response) = connection.answer::<m::OffsetCommitRequest>(9).await;
+        let code = response.topics[0].partitions[0].error_code;
         assert_eq!((answered, code), (id, 0));
     }
     assert_eq!(committed(&mut connection).await, i64::from(COMMITS) - 1);

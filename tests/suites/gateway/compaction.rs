@@ -42,8 +42,8 @@ async fn a_topic_of_few_keys_stays_small() {
     let value = vec![b'v'; 60_000];
     for round in 0..3 {
         for number in 0..500 {
-            let answer = connection.call(9, &commit(round * 500 + number, 4_000)).await;
-            assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+            let response = connection.call(9, &commit(round * 500 + number, 4_000)).await;
+            assert_eq!(response.topics[0].partitions[0].error_code, 0);
         }
         for key in 0..60u8 {
             let mut batch = BatchBuilder::new();

@@ -55,10 +55,10 @@ async fn an_unknown_version_of_api_versions_gets_a_response_in_version_0() {
     for version in [6, 99, i16::MAX, -1] {
         let mut connection = node.connect().await;
         connection.send_bytes(&frame(18, version, &[0, 1, 2, 3])).await;
-        let (id, answer) = connection.answer::<ApiVersionsRequest>(0).await;
+        let (id, response) = connection.answer::<ApiVersionsRequest>(0).await;
         assert_eq!(id, 7);
-        assert_eq!(ErrorCode::from_code(answer.error_code), ErrorCode::UnsupportedVersion);
-        assert!(answer.api_keys.iter().any(|api| api.api_key == 18 && api.max_version == 5));
+        assert_eq!(ErrorCode::from_code(response.error_code), ErrorCode::UnsupportedVersion);
+        assert!(response.api_keys.iter().any(|api| api.api_key == 18 && api.max_version == 5));
         assert_eq!(connection.call(0, &api_versions()).await.error_code, 0, "it may ask again");
     }
     node.stop().await;
@@ -86,11 +86,11 @@ async fn a_client_that_expects_another_node_must_rebootstrap() {
             node_id,
             ..Default::default()
         };
-        let answer = connection.call(5, &request).await;
-        let code = ErrorCode::from_code(answer.error_code);
+        let response = connection.call(5, &request).await;
+        let code = ErrorCode::from_code(response.error_code);
         assert_eq!(code, expected, "{cluster_id:?} {node_id}");
         // An error response lists no APIs, and the connection stays open.
-        assert_eq!(answer.api_keys.is_empty(), code != ErrorCode::None);
+        assert_eq!(response.api_keys.is_empty(), code != ErrorCode::None);
     }
     let nameless = connection.call(5, &api_versions()).await.error_code;
     assert_eq!(ErrorCode::from_code(nameless), ErrorCode::InvalidRequest);
@@ -162,9 +162,9 @@ async fn pipelined_produces_keep_their_order() {
     }
     connection.send_bytes(&bytes).await;
     for id in 0..300 {
-        let (answered, answer) = connection.answer::<ProduceRequest>(9).await;
-        assert_eq!(answered, id);
-        let partition = &answer.responses[0].partition_responses[0];
+        let (response_id, response) = connection.answer::<ProduceRequest>(9).await;
+        assert_eq!(response_id, id);
+        let partition = &response.responses[0].partition_responses[0];
         assert_eq!((partition.error_code, partition.base_offset), (0, i64::from(id)));
         if id % 50 == 49 {
             assert_eq!(connection.answer::<ApiVersionsRequest>(0).await.0, 10_000 + id);
@@ -179,13 +179,13 @@ async fn a_waiting_fetch_blocks_its_own_connection_only() {
     node.create_topic("t", 1, &[]).await;
     let mut waiting = node.connect().await;
     let fetch = waiting.send(12, &fetch_of("t", 600_000)).await;
-    let behind = waiting.send(0, &api_versions()).await;
+    let queued = waiting.send(0, &api_versions()).await;
     let mut other = node.connect().await;
     assert_eq!(other.call(0, &api_versions()).await.error_code, 0);
     assert_eq!(waiting.receive(Duration::from_millis(200)).await, Reply::Silence);
     assert_eq!(node.produce("t", 0, batch(1, &["wake up"])).await.error_code, 0);
     assert_eq!(waiting.answer::<FetchRequest>(12).await.0, fetch);
-    assert_eq!(waiting.answer::<ApiVersionsRequest>(0).await.0, behind);
+    assert_eq!(waiting.answer::<ApiVersionsRequest>(0).await.0, queued);
     node.stop().await;
 }
 
@@ -248,8 +248,8 @@ async fn an_idle_connection_is_closed_unless_a_fetch_is_waiting() {
     let mut waiting = node.connect().await;
     waiting.send(12, &fetch_of("t", 1_500)).await;
     assert!(silent.is_closed_by_node().await);
-    let (_, answer) = waiting.answer::<FetchRequest>(12).await;
-    assert_eq!(answer.error_code, 0, "its fetch took longer than the idle time");
+    let (_, response) = waiting.answer::<FetchRequest>(12).await;
+    assert_eq!(response.error_code, 0, "its fetch took longer than the idle time");
     node.stop().await;
 }
 

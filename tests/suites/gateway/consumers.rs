@@ -20,30 +20,30 @@ struct Member {
     connection: RawConnection,
     id: &'static str,
     epoch: i32,
-    works: Vec<i32>,
+    owned: Vec<i32>,
 }
 
 impl Member {
     async fn join(node: &TestNode, id: &'static str) -> Self {
-        let mut member = Self { connection: node.connect().await, id, epoch: 0, works: Vec::new() };
-        member.say(join_consumers(GROUP, id, "t")).await;
+        let mut member = Self { connection: node.connect().await, id, epoch: 0, owned: Vec::new() };
+        member.send_heartbeat(join_consumers(GROUP, id, "t")).await;
         member
     }
 
-    async fn say(&mut self, request: m::ConsumerGroupHeartbeatRequest) {
-        let answer = self.connection.call(1, &request).await;
-        assert_eq!((answer.error_code, answer.member_id.as_deref()), (0, Some(self.id)));
-        self.epoch = answer.member_epoch;
-        if let Some(assignment) = answer.assignment {
+    async fn send_heartbeat(&mut self, request: m::ConsumerGroupHeartbeatRequest) {
+        let response = self.connection.call(1, &request).await;
+        assert_eq!((response.error_code, response.member_id.as_deref()), (0, Some(self.id)));
+        self.epoch = response.member_epoch;
+        if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();
-            self.works = topics.flat_map(|topic| topic.partitions).collect();
+            self.owned = topics.flat_map(|topic| topic.partitions).collect();
         }
     }
 
     /// Sends a heartbeat with the partitions that the member owns.
     async fn beat(&mut self, topic_id: Uuid) {
         let partitions =
-            TopicPartitions { topic_id, partitions: self.works.clone(), ..Default::default() };
+            TopicPartitions { topic_id, partitions: self.owned.clone(), ..Default::default() };
         let request = m::ConsumerGroupHeartbeatRequest {
             group_id: GROUP.to_owned(),
             member_id: self.id.to_owned(),
@@ -51,12 +51,12 @@ impl Member {
             topic_partitions: Some(vec![partitions]),
             ..Default::default()
         };
-        self.say(request).await;
+        self.send_heartbeat(request).await;
     }
 
     async fn commit(&mut self, topic_id: Uuid, epoch: i32) -> ErrorCode {
         let partition = OffsetCommitRequestPartition {
-            partition_index: self.works[0],
+            partition_index: self.owned[0],
             committed_offset: 7,
             ..Default::default()
         };
@@ -72,14 +72,14 @@ impl Member {
             topics: vec![topic],
             ..Default::default()
         };
-        let answer = self.connection.call(10, &request).await;
-        ErrorCode::from_code(answer.topics[0].partitions[0].error_code)
+        let response = self.connection.call(10, &request).await;
+        ErrorCode::from_code(response.topics[0].partitions[0].error_code)
     }
 
     async fn fetch(&mut self, topic_id: Uuid, epoch: i32) -> (ErrorCode, Option<i64>) {
         let topic = OffsetFetchRequestTopics {
             topic_id,
-            partition_indexes: vec![self.works[0]],
+            partition_indexes: vec![self.owned[0]],
             ..Default::default()
         };
         let group = OffsetFetchRequestGroup {
@@ -90,8 +90,8 @@ impl Member {
             ..Default::default()
         };
         let request = m::OffsetFetchRequest { groups: vec![group], ..Default::default() };
-        let answer = self.connection.call(10, &request).await;
-        let group = &answer.groups[0];
+        let response = self.connection.call(10, &request).await;
+        let group = &response.groups[0];
         let offset = group.topics.first().map(|topic| topic.partitions[0].committed_offset);
         (ErrorCode::from_code(group.error_code), offset)
     }
@@ -103,13 +103,13 @@ async fn two_consumers_share_a_topic_commit_in_their_epochs_and_are_described() 
     let topic_id = node.create_topic("t", 4, &[]).await;
     node.create_group_coordinators().await;
     let mut one = Member::join(&node, "a").await;
-    assert_eq!(one.works.len(), 4);
+    assert_eq!(one.owned.len(), 4);
     let mut other = Member::join(&node, "b").await;
     // Each heartbeat advances the reconciliation by a step. Target assignments are computed a second apart.
-    while (one.works.len(), other.works.len()) != (2, 2) {
+    while (one.owned.len(), other.owned.len()) != (2, 2) {
         one.beat(topic_id).await;
         other.beat(topic_id).await;
-        assert!(one.works.iter().all(|index| !other.works.contains(index)));
+        assert!(one.owned.iter().all(|index| !other.owned.contains(index)));
     }
 
     let (epoch, later) = (one.epoch, one.epoch + 1);
@@ -124,8 +124,8 @@ async fn two_consumers_share_a_topic_commit_in_their_epochs_and_are_described() 
         include_authorized_operations: true,
         ..Default::default()
     };
-    let answer = one.connection.call(1, &request).await;
-    let [known, unknown] = &answer.groups[..] else { panic!("{answer:?}") };
+    let response = one.connection.call(1, &request).await;
+    let [known, unknown] = &response.groups[..] else { panic!("{response:?}") };
     assert_eq!((&*known.group_state, &*known.assignor_name), ("Stable", "uniform"));
     assert_eq!((known.members.len(), known.authorized_operations), (2, 3_400));
     let member = &known.members[0];

@@ -29,8 +29,8 @@ async fn set(connection: &mut RawConnection, name: &str, value: &str) -> ErrorCo
         }],
         ..Default::default()
     };
-    let answer = connection.call(1, &request).await;
-    ErrorCode::from_code(answer.responses[0].error_code)
+    let response = connection.call(1, &request).await;
+    ErrorCode::from_code(response.responses[0].error_code)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -39,8 +39,8 @@ async fn changed_connection_limits_apply_to_new_connections() {
     let mut first = node.connect().await;
     let code = set(&mut first, "max.connections.per.ip", "1").await;
     assert_eq!(code, ErrorCode::None);
-    let mut refused = node.connect().await;
-    assert!(refused.is_closed_by_node().await, "a second one is too many");
+    let mut rejected = node.connect().await;
+    assert!(rejected.is_closed_by_node().await, "a second one is too many");
     let code = set(&mut first, "max.connections.per.ip.overrides", "127.0.0.1:2").await;
     assert_eq!(code, ErrorCode::None);
     let mut second = node.connect().await;
@@ -169,8 +169,8 @@ async fn flush_messages_and_flush_ms_sync_a_page_cache_topic() {
     let messages = [cached, ("flush.messages", "3")];
     node.create_topic("messages", 1, &messages).await;
     for end in (2..40).step_by(2) {
-        let answer = node.produce("messages", 0, batch(1_000, &["a", "b"])).await;
-        assert_eq!(answer.error_code, 0);
+        let response = node.produce("messages", 0, batch(1_000, &["a", "b"])).await;
+        assert_eq!(response.error_code, 0);
         let ahead = end - on_disk(&node, "messages");
         assert!(ahead < 3, "{ahead} of {end} are acknowledged and not on disk");
     }
@@ -190,8 +190,8 @@ async fn flush_messages_and_flush_ms_sync_a_page_cache_topic() {
     node.create_topic("closed", 1, &small).await;
     let value = "x".repeat(600_000);
     for _ in 0..2 {
-        let answer = node.produce("closed", 0, batch(1_000, &[&value])).await;
-        assert_eq!(answer.error_code, 0);
+        let response = node.produce("closed", 0, batch(1_000, &[&value])).await;
+        assert_eq!(response.error_code, 0);
     }
     until_on_disk(&node, "closed", 2).await;
 }

@@ -20,7 +20,11 @@ async fn epoch_of(connection: &mut RawConnection, name: &str) -> i32 {
     connection.call(12, &request).await.topics[0].partitions[0].leader_epoch
 }
 
-fn wanted(fetch_offset: i64, current_leader_epoch: i32, last_fetched_epoch: i32) -> FetchPartition {
+fn position(
+    fetch_offset: i64,
+    current_leader_epoch: i32,
+    last_fetched_epoch: i32,
+) -> FetchPartition {
     FetchPartition {
         fetch_offset,
         current_leader_epoch,
@@ -30,11 +34,15 @@ fn wanted(fetch_offset: i64, current_leader_epoch: i32, last_fetched_epoch: i32)
     }
 }
 
-async fn fetch(connection: &mut RawConnection, id: Uuid, wanted: FetchPartition) -> PartitionData {
-    let topic = FetchTopic { topic_id: id, partitions: vec![wanted], ..Default::default() };
+async fn fetch(
+    connection: &mut RawConnection,
+    id: Uuid,
+    position: FetchPartition,
+) -> PartitionData {
+    let topic = FetchTopic { topic_id: id, partitions: vec![position], ..Default::default() };
     let request = FetchRequest { topics: vec![topic], ..Default::default() };
-    let mut answer = connection.call(17, &request).await;
-    answer.responses.remove(0).partitions.remove(0)
+    let mut response = connection.call(17, &request).await;
+    response.responses.remove(0).partitions.remove(0)
 }
 
 async fn latest(connection: &mut RawConnection, current_leader_epoch: i32) -> (ErrorCode, i64) {
@@ -46,8 +54,8 @@ async fn latest(connection: &mut RawConnection, current_leader_epoch: i32) -> (E
         ..Default::default()
     };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer = connection.call(7, &request).await;
-    let found = &answer.topics[0].partitions[0];
+    let response = connection.call(7, &request).await;
+    let found = &response.topics[0].partitions[0];
     (ErrorCode::from_code(found.error_code), found.offset)
 }
 
@@ -65,8 +73,8 @@ async fn end_of(
     };
     let request =
         OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let mut answer = connection.call(4, &request).await;
-    answer.topics.remove(0).partitions.remove(0)
+    let mut response = connection.call(4, &request).await;
+    response.topics.remove(0).partitions.remove(0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,23 +91,23 @@ async fn a_restart_fences_requests_with_the_previous_leader_epoch() {
     assert!(new > old);
     assert_eq!(node.produce("t", 0, batch(1, &["c"])).await.base_offset, 2);
 
-    let fenced = fetch(&mut connection, id, wanted(0, old, -1)).await;
+    let fenced = fetch(&mut connection, id, position(0, old, -1)).await;
     assert_eq!(ErrorCode::from_code(fenced.error_code), ErrorCode::FencedLeaderEpoch);
-    let told = &fenced.current_leader;
-    assert_eq!((told.leader_id, told.leader_epoch), (1, new));
-    let ahead = fetch(&mut connection, id, wanted(0, new + 1, -1)).await;
+    let leader = &fenced.current_leader;
+    assert_eq!((leader.leader_id, leader.leader_epoch), (1, new));
+    let ahead = fetch(&mut connection, id, position(0, new + 1, -1)).await;
     assert_eq!(ErrorCode::from_code(ahead.error_code), ErrorCode::UnknownLeaderEpoch);
     assert_eq!(ahead.current_leader.leader_id, -1, "nobody to go to");
-    assert_eq!(fetch(&mut connection, id, wanted(0, new, -1)).await.error_code, 0);
+    assert_eq!(fetch(&mut connection, id, position(0, new, -1)).await.error_code, 0);
 
     assert_eq!(latest(&mut connection, old).await, (ErrorCode::FencedLeaderEpoch, -1));
     assert_eq!(latest(&mut connection, new + 1).await, (ErrorCode::UnknownLeaderEpoch, -1));
     assert_eq!(latest(&mut connection, new).await, (ErrorCode::None, 3));
 
-    let refused = end_of(&mut connection, old, old).await.error_code;
-    assert_eq!(ErrorCode::from_code(refused), ErrorCode::FencedLeaderEpoch);
-    let refused = end_of(&mut connection, new + 1, old).await.error_code;
-    assert_eq!(ErrorCode::from_code(refused), ErrorCode::UnknownLeaderEpoch);
+    let rejected = end_of(&mut connection, old, old).await.error_code;
+    assert_eq!(ErrorCode::from_code(rejected), ErrorCode::FencedLeaderEpoch);
+    let rejected = end_of(&mut connection, new + 1, old).await.error_code;
+    assert_eq!(ErrorCode::from_code(rejected), ErrorCode::UnknownLeaderEpoch);
     for (asked, epoch, end) in [(old, old, 2), (new, new, 3), (new + 1, -1, -1)] {
         let found = end_of(&mut connection, new, asked).await;
         assert_eq!(
@@ -110,7 +118,7 @@ async fn a_restart_fences_requests_with_the_previous_leader_epoch() {
     }
 
     // A consumer whose position in the old epoch is after that epoch's end has diverged.
-    let diverged = fetch(&mut connection, id, wanted(3, new, old)).await;
+    let diverged = fetch(&mut connection, id, position(3, new, old)).await;
     assert_eq!(diverged.error_code, 0);
     let end = &diverged.diverging_epoch;
     assert_eq!((end.epoch, end.end_offset), (old, 2));
@@ -123,7 +131,7 @@ async fn a_deleted_topics_id_does_not_reach_a_new_topic_of_the_same_name() {
     let old = node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;
     let topic =
-        FetchTopic { topic_id: old, partitions: vec![wanted(0, -1, -1)], ..Default::default() };
+        FetchTopic { topic_id: old, partitions: vec![position(0, -1, -1)], ..Default::default() };
     let full = FetchRequest { session_epoch: 0, topics: vec![topic], ..Default::default() };
     let session_id = connection.call(17, &full).await.session_id;
     assert_ne!(session_id, 0);
@@ -140,9 +148,9 @@ async fn a_deleted_topics_id_does_not_reach_a_new_topic_of_the_same_name() {
 
     for session_epoch in [1, 2] {
         let next = FetchRequest { session_id, session_epoch, ..Default::default() };
-        let answer = connection.call(17, &next).await;
-        assert_eq!(answer.responses[0].topic_id, old);
-        let data = &answer.responses[0].partitions[0];
+        let response = connection.call(17, &next).await;
+        assert_eq!(response.responses[0].topic_id, old);
+        let data = &response.responses[0].partitions[0];
         assert_eq!(
             ErrorCode::from_code(data.error_code),
             ErrorCode::UnknownTopicId,
@@ -156,9 +164,9 @@ async fn a_deleted_topics_id_does_not_reach_a_new_topic_of_the_same_name() {
         request.topic_data[0].topic_id = id;
         request
     };
-    let refused = connection.call(13, &produce(old)).await;
-    let refused = refused.responses[0].partition_responses[0].error_code;
-    assert_eq!(ErrorCode::from_code(refused), ErrorCode::UnknownTopicId);
+    let rejected = connection.call(13, &produce(old)).await;
+    let rejected = rejected.responses[0].partition_responses[0].error_code;
+    assert_eq!(ErrorCode::from_code(rejected), ErrorCode::UnknownTopicId);
     let taken = connection.call(13, &produce(new)).await;
     let taken = &taken.responses[0].partition_responses[0];
     assert_eq!((taken.error_code, taken.base_offset), (0, 1));

@@ -25,8 +25,8 @@ async fn level(c: &mut RawConnection, feature: &str) -> Option<i16> {
         client_software_version: "1".to_owned(),
         ..Default::default()
     };
-    let answer = c.call(4, &hello).await;
-    let features = answer.finalized_features.iter();
+    let response = c.call(4, &hello).await;
+    let features = response.finalized_features.iter();
     let found = features.clone().find(|found| found.name == feature);
     found.map(|found| found.max_version_level)
 }
@@ -61,11 +61,11 @@ async fn a_feature_is_downgraded_only_explicitly_and_can_be_upgraded_again() {
 async fn an_unsupported_level_is_rejected_with_a_reason() {
     let node = TestNode::start().await;
     let mut c = node.connect().await;
-    for (feature, wanted) in [("no.such", 1), (ELIGIBLE, 2), ("metadata.version", 99)] {
-        let answer = c.call(2, &request(feature, wanted)).await;
-        let code = ErrorCode::from_code(answer.error_code);
+    for (feature, requested) in [("no.such", 1), (ELIGIBLE, 2), ("metadata.version", 99)] {
+        let response = c.call(2, &request(feature, requested)).await;
+        let code = ErrorCode::from_code(response.error_code);
         assert_eq!(code, ErrorCode::InvalidUpdateVersion, "{feature}");
-        assert!(answer.error_message.unwrap().contains(feature));
+        assert!(response.error_message.unwrap().contains(feature));
     }
     node.stop().await;
 }

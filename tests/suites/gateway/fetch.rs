@@ -23,10 +23,10 @@ fn by_id(topic_id: Uuid, partitions: &[(i32, i64)]) -> FetchRequest {
     FetchRequest { topics: vec![topic], ..Default::default() }
 }
 
-fn only(answer: &FetchResponse) -> &PartitionData {
-    assert_eq!((answer.error_code, answer.responses.len()), (0, 1), "{answer:?}");
-    assert_eq!(answer.responses[0].partitions.len(), 1, "{answer:?}");
-    &answer.responses[0].partitions[0]
+fn only(response: &FetchResponse) -> &PartitionData {
+    assert_eq!((response.error_code, response.responses.len()), (0, 1), "{response:?}");
+    assert_eq!(response.responses[0].partitions.len(), 1, "{response:?}");
+    &response.responses[0].partitions[0]
 }
 
 fn code(data: &PartitionData) -> ErrorCode {
@@ -39,8 +39,8 @@ fn values(data: &PartitionData) -> Vec<(i64, String)> {
 }
 
 /// The partitions in a response.
-fn mentioned(answer: &FetchResponse) -> Vec<i32> {
-    let topics = answer.responses.iter();
+fn mentioned(response: &FetchResponse) -> Vec<i32> {
+    let topics = response.responses.iter();
     topics.flat_map(|topic| topic.partitions.iter().map(|p| p.partition_index)).collect()
 }
 
@@ -90,12 +90,12 @@ async fn byte_limits_apply_but_allow_at_least_one_batch() {
 
     let mut tiny = by_id(id, &[(0, 0), (1, 0), (2, 0)]);
     tiny.max_bytes = 1;
-    let answer = connection.call(17, &tiny).await;
-    let counts = |answer: &FetchResponse| -> Vec<usize> {
-        let partitions = answer.responses[0].partitions.iter();
+    let response = connection.call(17, &tiny).await;
+    let counts = |response: &FetchResponse| -> Vec<usize> {
+        let partitions = response.responses[0].partitions.iter();
         partitions.map(|p| headers(&p.records.clone().unwrap_or_default()).len()).collect()
     };
-    assert_eq!(counts(&answer), [1, 0, 0], "one batch of the first partition that has any");
+    assert_eq!(counts(&response), [1, 0, 0], "one batch of the first partition that has any");
 
     let mut empty_first = by_id(id, &[(0, 4), (1, 0), (2, 0)]);
     empty_first.max_bytes = 1;
@@ -115,30 +115,30 @@ async fn a_fetch_waits_for_min_bytes_or_max_wait() {
     let (node, id) = node_with(2, &[]).await;
     let mut connection = node.connect().await;
 
-    let mut patient = by_id(id, &[(0, 0), (1, 0)]);
-    (patient.min_bytes, patient.max_wait_ms) = (1, 300);
+    let mut long_poll = by_id(id, &[(0, 0), (1, 0)]);
+    (long_poll.min_bytes, long_poll.max_wait_ms) = (1, 300);
     let clock = SystemClock::new();
     let begin = clock.monotonic();
-    let nothing = connection.call(17, &patient).await;
+    let nothing = connection.call(17, &long_poll).await;
     assert!(clock.monotonic() - begin >= Duration::from_millis(290), "it waited its time");
     assert_eq!(nothing.responses[0].partitions.iter().map(|p| values(p).len()).sum::<usize>(), 0);
 
     // One batch is not enough, two are.
     let enough = batch(1, &["x"]).len() + 10;
-    (patient.min_bytes, patient.max_wait_ms) = (i32::try_from(enough).unwrap(), 600_000);
-    connection.send(17, &patient).await;
+    (long_poll.min_bytes, long_poll.max_wait_ms) = (i32::try_from(enough).unwrap(), 600_000);
+    connection.send(17, &long_poll).await;
     assert_eq!(node.produce("t", 0, batch(1, &["x"])).await.error_code, 0);
     assert_eq!(connection.receive(Duration::from_millis(200)).await, Reply::Silence);
     assert_eq!(node.produce("t", 1, batch(1, &["y"])).await.error_code, 0);
-    let (_, answer) = connection.answer::<FetchRequest>(17).await;
-    let found: usize = answer.responses[0].partitions.iter().map(|p| values(p).len()).sum();
+    let (_, response) = connection.answer::<FetchRequest>(17).await;
+    let found: usize = response.responses[0].partitions.iter().map(|p| values(p).len()).sum();
     assert_eq!(found, 2);
 
     // An error is returned immediately.
     let mut wrong = by_id(Uuid([9; 16]), &[(0, 0)]);
     (wrong.min_bytes, wrong.max_wait_ms) = (1, 600_000);
-    let refused = connection.call(17, &wrong).await;
-    assert_eq!(code(only(&refused)), ErrorCode::UnknownTopicId);
+    let rejected = connection.call(17, &wrong).await;
+    assert_eq!(code(only(&rejected)), ErrorCode::UnknownTopicId);
     node.stop().await;
 }
 
@@ -199,17 +199,17 @@ async fn a_fetch_session_returns_only_changed_partitions() {
         vec![ForgottenTopic { topic_id: id, partitions: vec![1], ..Default::default() }];
     assert_eq!(mentioned(&connection.call(17, &forgetting).await), Vec::<i32>::new());
 
-    let refusal = |answer: FetchResponse| ErrorCode::from_code(answer.error_code);
+    let error_of = |response: FetchResponse| ErrorCode::from_code(response.error_code);
     let again = connection.call(17, &at(3)).await;
-    assert_eq!(refusal(again), ErrorCode::InvalidFetchSessionEpoch);
+    assert_eq!(error_of(again), ErrorCode::InvalidFetchSessionEpoch);
     let mut unknown = at(1);
     unknown.session_id = session_id ^ 0x55;
-    assert_eq!(refusal(connection.call(17, &unknown).await), ErrorCode::FetchSessionIdNotFound);
+    assert_eq!(error_of(connection.call(17, &unknown).await), ErrorCode::FetchSessionIdNotFound);
     let by_name = connection.call(12, &at(4)).await;
-    assert_eq!(refusal(by_name), ErrorCode::FetchSessionTopicIdError);
+    assert_eq!(error_of(by_name), ErrorCode::FetchSessionTopicIdError);
     // The epoch -1 closes the session.
-    assert_eq!(refusal(connection.call(17, &at(-1)).await), ErrorCode::None);
-    assert_eq!(refusal(connection.call(17, &at(4)).await), ErrorCode::FetchSessionIdNotFound);
+    assert_eq!(error_of(connection.call(17, &at(-1)).await), ErrorCode::None);
+    assert_eq!(error_of(connection.call(17, &at(4)).await), ErrorCode::FetchSessionIdNotFound);
     node.stop().await;
 }
 
@@ -236,8 +236,8 @@ async fn large_records_of_several_partitions_arrive_complete_and_in_order() {
             max_wait_ms: 10_000,
             ..by_id(topic_id, &[(0, read[0]), (1, read[1]), (2, read[2])])
         };
-        let answer = connection.call(17, &request).await;
-        for data in &answer.responses[0].partitions {
+        let response = connection.call(17, &request).await;
+        for data in &response.responses[0].partitions {
             assert_eq!(code(data), ErrorCode::None);
             for (offset, got) in values(data) {
                 let next = &mut read[data.partition_index as usize];
@@ -277,12 +277,12 @@ async fn a_waiting_fetch_returns_all_records_that_arrived_meanwhile() {
         let produced = node.produce("t", partition, batch(1, &[&*value])).await;
         assert_eq!(produced.error_code, 0);
     }
-    let count = |answer: &FetchResponse| -> usize {
-        let partitions = answer.responses[0].partitions.iter();
+    let count = |response: &FetchResponse| -> usize {
+        let partitions = response.responses[0].partitions.iter();
         partitions.map(|partition| values(partition).len()).sum()
     };
-    let (_, answer) = connection.answer::<FetchRequest>(17).await;
-    assert_eq!(count(&answer), 5);
+    let (_, response) = connection.answer::<FetchRequest>(17).await;
+    assert_eq!(count(&response), 5);
 
     // Records that do not reach `min_bytes` are returned after `max_wait_ms`.
     (request.min_bytes, request.max_wait_ms) = (500_000, 1_000);
@@ -292,7 +292,7 @@ async fn a_waiting_fetch_returns_all_records_that_arrived_meanwhile() {
     let produced = node.produce("t", 1, batch(1, &[&*value])).await;
     assert_eq!(produced.error_code, 0);
     let is_in_time = clock.monotonic() - begin < Duration::from_secs(1);
-    let (_, answer) = connection.answer::<FetchRequest>(17).await;
-    assert!(count(&answer) >= 5 + usize::from(is_in_time));
+    let (_, response) = connection.answer::<FetchRequest>(17).await;
+    assert!(count(&response) >= 5 + usize::from(is_in_time));
     node.stop().await;
 }

@@ -62,8 +62,8 @@ async fn commit(connection: &mut RawConnection, commit: Commit<'_>) -> ErrorCode
         topics: vec![topic],
         ..Default::default()
     };
-    let answer = connection.call(commit.version, &request).await;
-    E::from_code(answer.topics[0].partitions[0].error_code)
+    let response = connection.call(commit.version, &request).await;
+    E::from_code(response.topics[0].partitions[0].error_code)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -82,9 +82,9 @@ async fn commits_are_accepted_or_rejected_as_in_kafka() {
         (Commit { version: 8, ..unknown }, E::IllegalGeneration),
         (Commit { group: "", ..SIMPLE }, E::None),
     ];
-    for (asked, expected) in cases {
-        let code = commit(&mut connection, asked).await;
-        assert_eq!(code, expected, "{asked:?}");
+    for (requested, expected) in cases {
+        let code = commit(&mut connection, requested).await;
+        assert_eq!(code, expected, "{requested:?}");
     }
     node.stop().await;
 }
@@ -123,8 +123,8 @@ async fn joins_syncs_and_heartbeats_are_rejected_as_in_kafka() {
         (("", 10_000), "", consumer, E::InvalidGroupId),
     ];
     for (group, member, protocols, expected) in joins {
-        let answer = join(&mut connection, group, member, protocols).await;
-        let code = E::from_code(answer.error_code);
+        let response = join(&mut connection, group, member, protocols).await;
+        let code = E::from_code(response.error_code);
         assert_eq!(code, expected, "{group:?} {member} {protocols:?}");
     }
     let first = join(&mut connection, ("g", 10_000), "", consumer).await;
@@ -135,13 +135,13 @@ async fn joins_syncs_and_heartbeats_are_rejected_as_in_kafka() {
     let member = Commit { group: "g", generation: 1, member: &id, ..SIMPLE };
     let stale = Commit { generation: 9, ..member };
     let outside = Commit { group: "g", ..SIMPLE };
-    for (asked, expected) in [
+    for (requested, expected) in [
         (member, E::RebalanceInProgress),
         (stale, E::IllegalGeneration),
         (outside, E::UnknownMemberId),
     ] {
-        let code = commit(&mut connection, asked).await;
-        assert_eq!(code, expected, "before the sync: {asked:?}");
+        let code = commit(&mut connection, requested).await;
+        assert_eq!(code, expected, "before the sync: {requested:?}");
     }
     let syncs = [
         (5, &*id, "consumer", "range", E::IllegalGeneration),
@@ -188,14 +188,14 @@ async fn joins_syncs_and_heartbeats_are_rejected_as_in_kafka() {
         ("g", "absent", 0, E::UnknownTopicOrPartition),
     ];
     for (group, topic, partition, expected) in deletions {
-        let answer = delete_offset(&mut connection, group, topic, partition).await;
-        assert_eq!(answer.error_code, 0);
-        let code = E::from_code(answer.topics[0].partitions[0].error_code);
+        let response = delete_offset(&mut connection, group, topic, partition).await;
+        assert_eq!(response.error_code, 0);
+        let code = E::from_code(response.topics[0].partitions[0].error_code);
         assert_eq!(code, expected, "{topic} {partition}");
     }
     for (group, expected) in [("unknown", E::GroupIdNotFound), ("", E::InvalidGroupId)] {
-        let answer = delete_offset(&mut connection, group, "t", 0).await;
-        assert_eq!(E::from_code(answer.error_code), expected, "{group}");
+        let response = delete_offset(&mut connection, group, "t", 0).await;
+        assert_eq!(E::from_code(response.error_code), expected, "{group}");
     }
     node.stop().await;
 }
@@ -220,8 +220,8 @@ async fn groups_are_listed_described_and_deleted_as_kafka_does() {
     assert_eq!(commit(&mut connection, SIMPLE).await, E::None);
     // This group stays in CompletingRebalance, because its member sends no SyncGroup.
     let consumer: (&str, &[&str]) = ("consumer", &["range"]);
-    let answer = join(&mut connection, ("joining", 10_000), "", consumer).await;
-    let id = answer.member_id;
+    let response = join(&mut connection, ("joining", 10_000), "", consumer).await;
+    let id = response.member_id;
     join(&mut connection, ("joining", 10_000), &id, consumer).await;
 
     let both: &[&str] = &["joining", "simple"];
@@ -243,10 +243,10 @@ async fn groups_are_listed_described_and_deleted_as_kafka_does() {
             types_filter: owned(types),
             ..Default::default()
         };
-        let answer = connection.call(5, &request).await;
-        let mut listed: Vec<_> = answer.groups.iter().map(|group| &*group.group_id).collect();
+        let response = connection.call(5, &request).await;
+        let mut listed: Vec<_> = response.groups.iter().map(|group| &*group.group_id).collect();
         listed.sort_unstable();
-        assert_eq!((answer.error_code, &*listed), (0, expected), "{request:?}");
+        assert_eq!((response.error_code, &*listed), (0, expected), "{request:?}");
     }
 
     let describe = |group: &str, version: i16| m::DescribeGroupsRequest {
@@ -255,8 +255,8 @@ async fn groups_are_listed_described_and_deleted_as_kafka_does() {
         ..Default::default()
     };
     for version in 0..=6 {
-        let answer = connection.call(version, &describe("unknown", version)).await;
-        let group = &answer.groups[0];
+        let response = connection.call(version, &describe("unknown", version)).await;
+        let group = &response.groups[0];
         let (code, operations) = match version {
             6 => (E::GroupIdNotFound, i32::MIN),
             3.. => (E::None, 3_400),
@@ -277,8 +277,8 @@ async fn groups_are_listed_described_and_deleted_as_kafka_does() {
         groups_names: owned(&["simple", "joining", "unknown", "simple"]),
         ..Default::default()
     };
-    let answer = connection.call(3, &request).await;
-    let mut deleted: Vec<_> = answer
+    let response = connection.call(3, &request).await;
+    let mut deleted: Vec<_> = response
         .results
         .iter()
         .map(|group| (&*group.group_id, E::from_code(group.error_code)))

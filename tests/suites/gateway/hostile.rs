@@ -31,18 +31,18 @@ const CLIENTS: usize = 8;
 const SEED: u64 = 0x0DE0_2026;
 
 /// Groups whose description makes the node under test panic or leak, to prove that it is noticed.
-const PLANTED_PANIC: &str = "planted-panic";
-const PLANTED_LEAK: &str = "planted-leak";
+const INJECTED_PANIC: &str = "planted-panic";
+const INJECTED_LEAK: &str = "planted-leak";
 const MARK: &str = "hostile-node-address ";
 
 /// Allows everything, and injects the panic and the leak.
 #[derive(Debug)]
-struct Planted;
+struct FaultInjector;
 
-impl Authorizer for Planted {
+impl Authorizer for FaultInjector {
     fn allows(&self, _: Requester<'_>, _: Operation, resource: Resource<'_>) -> bool {
-        assert!(resource.name != PLANTED_PANIC, "a planted fault");
-        if resource.name == PLANTED_LEAK {
+        assert!(resource.name != INJECTED_PANIC, "a planted fault");
+        if resource.name == INJECTED_LEAK {
             let bytes = usize::try_from(GROWTH_LIMIT_MIB + 32).unwrap() << 20;
             std::mem::forget(vec![1_u8; bytes]);
         }
@@ -62,7 +62,7 @@ fn the_node() {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let node = NodeBuilder::default().authorizer(Arc::new(Planted)).start().await;
+        let node = NodeBuilder::default().authorizer(Arc::new(FaultInjector)).start().await;
         let world = World::make(&node).await;
         let id: String = world.topic_id.0.iter().map(|byte| format!("{byte:02x}")).collect();
         println!("\n{MARK}{} {id}", node.address());
@@ -103,7 +103,7 @@ impl Target {
     }
 
     /// What is wrong with the node, if anything.
-    async fn verdict(&mut self, before_mib: u64) -> Vec<String> {
+    async fn find_problems(&mut self, before_mib: u64) -> Vec<String> {
         let mut problems = Vec::new();
         if let Some(status) = self.child.try_wait().unwrap() {
             problems.push(format!("it ended: {status}"));
@@ -135,7 +135,7 @@ fn may_unregister_the_node(frame: &[u8]) -> bool {
 async fn attack(address: SocketAddr, samples: Arc<Vec<Sample>>, seed: u64, frames: usize) -> usize {
     let mut rng = Rng::from_seed(seed);
     let mut connection = RawConnection::open(address).await;
-    let mut answers = 0;
+    let mut responses = 0;
     for _ in 0..frames {
         let attack = mutate::frame(&mut rng, &samples);
         if may_unregister_the_node(&attack) {
@@ -143,7 +143,7 @@ async fn attack(address: SocketAddr, samples: Arc<Vec<Sample>>, seed: u64, frame
         }
         connection.send_bytes(&attack).await;
         match connection.receive(Duration::from_millis(40)).await {
-            Reply::Frame(_) => answers += 1,
+            Reply::Frame(_) => responses += 1,
             Reply::Closed => connection = RawConnection::open(address).await,
             Reply::Silence => {
                 // Either the frame is shorter than its declared length, or the request is waiting.
@@ -154,7 +154,7 @@ async fn attack(address: SocketAddr, samples: Arc<Vec<Sample>>, seed: u64, frame
             }
         }
     }
-    answers
+    responses
 }
 
 async fn attack_together(
@@ -169,11 +169,11 @@ async fn attack_together(
             odeon_kernel::spawn(attack(target.address, samples.clone(), seed, frames / CLIENTS))
         })
         .collect();
-    let mut answers = 0;
+    let mut responses = 0;
     for client in clients {
-        answers += client.await.unwrap();
+        responses += client.await.unwrap();
     }
-    answers
+    responses
 }
 
 async fn describe(target: &Target, group: &str) {
@@ -190,16 +190,16 @@ async fn hostile_frames_do_no_harm() {
     // This warms up the node's pools and caches.
     attack_together(&target, &samples, 0, FRAMES / 20).await;
     let before_mib = target.resident_mib();
-    let answers = attack_together(&target, &samples, 1, FRAMES).await;
-    let problems = target.verdict(before_mib).await;
+    let responses = attack_together(&target, &samples, 1, FRAMES).await;
+    let problems = target.find_problems(before_mib).await;
     assert!(problems.is_empty(), "after {FRAMES} frames:\n{}", problems.join("\n"));
-    assert!(answers > FRAMES / 20, "only {answers} frames came as far as a handler");
+    assert!(responses > FRAMES / 20, "only {responses} frames came as far as a handler");
 
     // The checks must detect an injected leak and an injected panic.
-    describe(&target, PLANTED_LEAK).await;
-    let leak = target.verdict(before_mib).await;
+    describe(&target, INJECTED_LEAK).await;
+    let leak = target.find_problems(before_mib).await;
     assert!(leak.iter().any(|problem| problem.contains("it grew")), "{leak:?}");
-    describe(&target, PLANTED_PANIC).await;
-    let panic = target.verdict(before_mib).await;
+    describe(&target, INJECTED_PANIC).await;
+    let panic = target.find_problems(before_mib).await;
     assert!(panic.iter().any(|problem| problem.contains("panicked")), "{panic:?}");
 }

@@ -13,8 +13,8 @@ use odeon_tests::records::{batch, batch_from, batch_of, headers, read};
 
 /// The record set of partition 0 from its beginning.
 async fn fetched(node: &TestNode, topic: &str) -> Bytes {
-    let mut answer = node.connect().await.call(12, &fetch_of(topic)).await;
-    let data = answer.responses.remove(0).partitions.remove(0);
+    let mut response = node.connect().await.call(12, &fetch_of(topic)).await;
+    let data = response.responses.remove(0).partitions.remove(0);
     data.records.unwrap_or_default()
 }
 
@@ -55,9 +55,9 @@ async fn an_idempotent_producer_writes_once() {
     let at = |epoch, sequence| batch_of((id, epoch, sequence), &["x", "y"]);
     let mut offsets = Vec::new();
     for sequence in [0, 2, 4] {
-        let answer = node.produce("t", 0, at(0, sequence)).await;
-        assert_eq!(answer.error_code, 0);
-        offsets.push(answer.base_offset);
+        let response = node.produce("t", 0, at(0, sequence)).await;
+        assert_eq!(response.error_code, 0);
+        offsets.push(response.base_offset);
     }
     assert_eq!(offsets, [0, 2, 4]);
     let again = node.produce("t", 0, at(0, 2)).await;
@@ -98,11 +98,11 @@ async fn an_invalid_batch_is_rejected_with_its_reason() {
     let mut keyless = BatchBuilder::new();
     keyless.push(1, Some(b"key"), Some(b"v"), &[]).unwrap();
     keyless.push(1, None, Some(b"v"), &[]).unwrap();
-    let answer = node.produce("compacted", 0, keyless.build().unwrap().into()).await;
-    assert_eq!(ErrorCode::from_code(answer.error_code), ErrorCode::InvalidRecord);
-    let named: Vec<i32> = answer.record_errors.iter().map(|error| error.batch_index).collect();
+    let response = node.produce("compacted", 0, keyless.build().unwrap().into()).await;
+    assert_eq!(ErrorCode::from_code(response.error_code), ErrorCode::InvalidRecord);
+    let named: Vec<i32> = response.record_errors.iter().map(|error| error.batch_index).collect();
     assert_eq!(named, [1], "the record that has no key");
-    assert!(answer.error_message.is_some());
+    assert!(response.error_message.is_some());
 
     assert_eq!(code(&node, "absent", batch(1, &["a"])).await, ErrorCode::UnknownTopicOrPartition);
     node.create_group_coordinators().await;
@@ -112,13 +112,13 @@ async fn an_invalid_batch_is_rejected_with_its_reason() {
     let mut connection = node.connect().await;
     let mut odd = produce_request("t", 0, batch(1, &["a"]));
     odd.acks = 5;
-    let answer = connection.call(9, &odd).await;
-    let refused = answer.responses[0].partition_responses[0].error_code;
-    assert_eq!(ErrorCode::from_code(refused), ErrorCode::InvalidRequiredAcks);
+    let response = connection.call(9, &odd).await;
+    let rejected = response.responses[0].partition_responses[0].error_code;
+    assert_eq!(ErrorCode::from_code(rejected), ErrorCode::InvalidRequiredAcks);
     let zstd = batch_from(BatchBuilder::new().codec(Compression::Zstd), 1, &["a"]);
     let early = connection.call(6, &produce_request("t", 0, zstd)).await;
-    let refused = early.responses[0].partition_responses[0].error_code;
-    assert_eq!(ErrorCode::from_code(refused), ErrorCode::UnsupportedCompressionType);
+    let rejected = early.responses[0].partition_responses[0].error_code;
+    assert_eq!(ErrorCode::from_code(rejected), ErrorCode::UnsupportedCompressionType);
     node.stop().await;
 }
 
@@ -143,9 +143,9 @@ async fn one_bad_partition_does_not_fail_the_others() {
         ],
         ..Default::default()
     }];
-    let answer = node.connect().await.call(12, &request).await;
+    let response = node.connect().await.call(12, &request).await;
     let codes: Vec<bool> =
-        answer.responses[0].partition_responses.iter().map(|p| p.error_code == 0).collect();
+        response.responses[0].partition_responses.iter().map(|p| p.error_code == 0).collect();
     assert_eq!(codes, [true, false, true, false]);
     node.stop().await;
 }
@@ -157,17 +157,17 @@ async fn a_topic_can_set_log_append_time_and_recompress_batches() {
     node.create_topic("gzip", 1, &[("compression.type", "gzip")]).await;
     node.create_topic("plain", 1, &[]).await;
 
-    let answer = node.produce("stamped", 0, batch(5, &["a", "b"])).await;
-    assert!(answer.log_append_time_ms > 1_500_000_000_000, "{answer:?}");
+    let response = node.produce("stamped", 0, batch(5, &["a", "b"])).await;
+    assert!(response.log_append_time_ms > 1_500_000_000_000, "{response:?}");
     let set = fetched(&node, "stamped").await;
     let header = headers(&set).remove(0);
     assert_eq!(header.timestamp_type(), TimestampType::LogAppendTime);
-    assert_eq!(header.max_timestamp, answer.log_append_time_ms);
-    assert!(read(&set).iter().all(|(_, time, _)| *time == answer.log_append_time_ms));
+    assert_eq!(header.max_timestamp, response.log_append_time_ms);
+    assert!(read(&set).iter().all(|(_, time, _)| *time == response.log_append_time_ms));
 
     let text = "the same again and again ".repeat(20);
-    let answer = node.produce("gzip", 0, batch(5, &[&text, "b"])).await;
-    assert_eq!((answer.error_code, answer.log_append_time_ms), (0, -1));
+    let response = node.produce("gzip", 0, batch(5, &[&text, "b"])).await;
+    assert_eq!((response.error_code, response.log_append_time_ms), (0, -1));
     let set = fetched(&node, "gzip").await;
     assert_eq!(headers(&set)[0].compression().unwrap(), Compression::Gzip);
     assert_eq!(read(&set), [(0, 5, text), (1, 6, "b".to_owned())]);
@@ -197,11 +197,11 @@ async fn the_latest_offset_includes_a_write_just_acknowledged_with_acks_1() {
     let mut connection = node.connect().await;
     for written in 1..=20 {
         let produce = ProduceRequest { acks: 1, ..produce_request("t", 0, batch(written, &["a"])) };
-        let answer = connection.call(12, &produce).await;
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        let response = connection.call(12, &produce).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         let latest = list_offset_request("t", 0, -1);
-        let answer = connection.call(7, &latest).await;
-        assert_eq!(answer.topics[0].partitions[0].offset, written);
+        let response = connection.call(7, &latest).await;
+        assert_eq!(response.topics[0].partitions[0].offset, written);
     }
     node.stop().await;
 }
@@ -217,8 +217,8 @@ async fn the_request_timeout_does_not_apply_to_acks_1() {
             timeout_ms: 0,
             ..produce_request("t", 0, batch(written, &["a"]))
         };
-        let answer = connection.call(12, &produce).await;
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        let response = connection.call(12, &produce).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     }
     node.stop().await;
 }

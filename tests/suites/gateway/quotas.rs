@@ -73,8 +73,8 @@ async fn quotas_are_described_until_they_are_removed() {
     assert_eq!(code, ErrorCode::None);
     let both = [ann, ("client-id", None)];
     assert_eq!(alter(&mut c, &both, rate(3_000.0)).await, ErrorCode::None);
-    let refused = alter(&mut c, &[ann], rate(0.5)).await;
-    assert_eq!(refused, ErrorCode::InvalidRequest);
+    let rejected = alter(&mut c, &[ann], rate(0.5)).await;
+    assert_eq!(rejected, ErrorCode::InvalidRequest);
 
     let node = node.restart().await;
     let mut c = node.connect().await;
@@ -92,9 +92,9 @@ async fn quotas_are_described_until_they_are_removed() {
         r#match: None,
         ..Default::default()
     }];
-    let refused = c.call(0, &request).await;
-    let code = ErrorCode::from_code(refused.error_code);
-    assert_eq!((code, refused.entries), (ErrorCode::UnsupportedVersion, None));
+    let rejected = c.call(0, &request).await;
+    let code = ErrorCode::from_code(rejected.error_code);
+    assert_eq!((code, rejected.entries), (ErrorCode::UnsupportedVersion, None));
     node.stop().await;
 }
 
@@ -114,8 +114,8 @@ async fn a_client_above_its_byte_rate_is_throttled_and_muted() {
     let answer = c.call(12, &produce).await;
     let answered = clock.monotonic();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
-    let told_ms = answer.throttle_time_ms;
-    assert!((400..600).contains(&told_ms), "{told_ms} ms");
+    let throttle_ms = answer.throttle_time_ms;
+    assert!((400..600).contains(&throttle_ms), "{throttle_ms} ms");
     c.call(12, &MetadataRequest::default()).await;
     let waited = clock.monotonic() - answered;
     assert!(waited.as_millis() >= 400, "{waited:?}");
@@ -123,8 +123,8 @@ async fn a_client_above_its_byte_rate_is_throttled_and_muted() {
     let consumed = ("consumer_byte_rate", Some(100_000.0));
     assert_eq!(alter(&mut admin, &client, consumed).await, ErrorCode::None);
     let fetch = fetch_request(("t", 0), 0, 1_000, 1 << 20);
-    let told_ms = c.call(12, &fetch).await.throttle_time_ms;
-    assert!((400..600).contains(&told_ms), "{told_ms} ms");
+    let throttle_ms = c.call(12, &fetch).await.throttle_time_ms;
+    assert!((400..600).contains(&throttle_ms), "{throttle_ms} ms");
 
     for key in ["producer_byte_rate", "consumer_byte_rate"] {
         alter(&mut admin, &client, (key, None)).await;
@@ -156,7 +156,7 @@ async fn an_in_process_client_is_throttled_too() {
     });
     assert!(is_taken);
     let answer = answered.await.unwrap().downcast::<ProduceResponse>();
-    let told_ms = answer.unwrap().throttle_time_ms;
-    assert!((400..600).contains(&told_ms), "{told_ms} ms");
+    let throttle_ms = answer.unwrap().throttle_time_ms;
+    assert!((400..600).contains(&throttle_ms), "{throttle_ms} ms");
     node.stop().await;
 }

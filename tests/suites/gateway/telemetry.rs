@@ -38,8 +38,8 @@ async fn alter(c: &mut RawConnection, name: &str, configs: &[(&str, Option<&str>
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let answer = c.call(1, &request).await;
-    ErrorCode::from_code(answer.responses[0].error_code)
+    let response = c.call(1, &request).await;
+    ErrorCode::from_code(response.responses[0].error_code)
 }
 
 /// A subscription's configs, including defaults.
@@ -51,8 +51,8 @@ async fn described(c: &mut RawConnection, name: &str) -> Vec<(String, String, i8
         ..Default::default()
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let mut answer = c.call(4, &request).await;
-    let configs = answer.results.remove(0).configs.into_iter();
+    let mut response = c.call(4, &request).await;
+    let configs = response.results.remove(0).configs.into_iter();
     configs.map(|one| (one.name, one.value.unwrap(), one.config_source)).collect()
 }
 
@@ -60,9 +60,9 @@ async fn described(c: &mut RawConnection, name: &str) -> Vec<(String, String, i8
 async fn listed(c: &mut RawConnection, version: i16, kinds: &[i8]) -> Vec<(i8, String)> {
     let request =
         ListConfigResourcesRequest { resource_types: kinds.to_vec(), ..Default::default() };
-    let answer = c.call(version, &request).await;
-    assert_eq!(answer.error_code, 0);
-    let resources = answer.config_resources.into_iter();
+    let response = c.call(version, &request).await;
+    assert_eq!(response.error_code, 0);
+    let resources = response.config_resources.into_iter();
     resources.map(|one| (one.resource_type, one.resource_name)).collect()
 }
 
@@ -70,9 +70,9 @@ async fn page(console: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(console).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
 }
 
 /// A gauge in OpenTelemetry's protobuf.
@@ -159,11 +159,11 @@ async fn resources_are_listed_by_kind_until_their_last_setting_is_removed() {
         ("retention.ms", "99", ErrorCode::InvalidRequest),
         ("match", "client_id", ErrorCode::InvalidConfig),
     ] {
-        let refused = alter(&mut c, "m", &[(name, Some(value))]).await;
-        assert_eq!(refused, code, "{name}");
+        let rejected = alter(&mut c, "m", &[(name, Some(value))]).await;
+        assert_eq!(rejected, code, "{name}");
     }
     let unknown = ListConfigResourcesRequest { resource_types: vec![2, 99], ..Default::default() };
-    let refused = c.call(1, &unknown).await.error_code;
-    assert_eq!(ErrorCode::from_code(refused), ErrorCode::UnsupportedVersion);
+    let rejected = c.call(1, &unknown).await.error_code;
+    assert_eq!(ErrorCode::from_code(rejected), ErrorCode::UnsupportedVersion);
     node.stop().await;
 }

@@ -33,8 +33,8 @@ async fn delete_records(
     };
     let request =
         m::DeleteRecordsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
-    let answer = connection.call(2, &request).await;
-    let done = &answer.topics[0].partitions[0];
+    let response = connection.call(2, &request).await;
+    let done = &response.topics[0].partitions[0];
     (ErrorCode::from_code(done.error_code), done.low_watermark)
 }
 
@@ -65,9 +65,9 @@ async fn records_are_deleted_where_the_policy_is_not_compaction_alone() {
         (("plain", 0, -1), (ErrorCode::None, 9)),
     ];
     let mut connection = node.connect().await;
-    for (asked, expected) in cases {
-        let done = delete_records(&mut connection, asked).await;
-        assert_eq!(done, expected, "{asked:?}");
+    for (requested, expected) in cases {
+        let done = delete_records(&mut connection, requested).await;
+        assert_eq!(done, expected, "{requested:?}");
     }
     node.stop().await;
 }
@@ -91,8 +91,8 @@ fn list(name: &str, partitions: &[(i32, i64)]) -> m::ListOffsetsRequest {
 }
 
 async fn found(connection: &mut RawConnection, version: i16, name: &str, time: i64) -> Found {
-    let answer = connection.call(version, &list(name, &[(0, time)])).await;
-    let found = &answer.topics[0].partitions[0];
+    let response = connection.call(version, &list(name, &[(0, time)])).await;
+    let found = &response.topics[0].partitions[0];
     let code = ErrorCode::from_code(found.error_code);
     (code, found.timestamp, found.offset, found.leader_epoch)
 }
@@ -131,8 +131,8 @@ async fn offsets_are_found_by_time_inside_a_batch_and_by_every_special_timestamp
         assert_eq!(found, expected, "v{version} {time}");
     }
     // A partition that is named twice gets one error.
-    let answer = connection.call(11, &list("t", &[(0, -1), (0, -2)])).await;
-    let partitions = &answer.topics[0].partitions;
+    let response = connection.call(11, &list("t", &[(0, -1), (0, -2)])).await;
+    let partitions = &response.topics[0].partitions;
     assert_eq!(partitions.len(), 1);
     let code = ErrorCode::from_code(partitions[0].error_code);
     assert_eq!(code, ErrorCode::InvalidRequest);
@@ -151,13 +151,13 @@ fn new_topic(name: &str) -> CreatableTopic {
 async fn create(connection: &mut RawConnection, topics: &[CreatableTopic]) -> Vec<ErrorCode> {
     let request =
         m::CreateTopicsRequest { topics: topics.to_vec(), timeout_ms: 5_000, ..Default::default() };
-    let answer = connection.call(7, &request).await;
-    let told = |topic: &m::create_topics_response::CreatableTopicResult| {
+    let response = connection.call(7, &request).await;
+    let code_of = |topic: &m::create_topics_response::CreatableTopicResult| {
         let code = ErrorCode::from_code(topic.error_code);
         assert_eq!(topic.error_message.is_some(), code.is_error(), "{topic:?}");
         code
     };
-    answer.topics.iter().map(told).collect()
+    response.topics.iter().map(code_of).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -181,9 +181,9 @@ async fn topics_are_created_or_rejected_as_in_kafka() {
         (&["dot.ted"], &[E::None]),
         (&["dot_ted"], &[E::InvalidTopicException]),
     ];
-    for (asked, expected) in cases {
-        let codes = create(&mut connection, &names(asked)).await;
-        assert_eq!(codes, expected, "{asked:?}");
+    for (requested, expected) in cases {
+        let codes = create(&mut connection, &names(requested)).await;
+        assert_eq!(codes, expected, "{requested:?}");
     }
     let counts = [
         (0, 1, E::InvalidPartitions),
@@ -233,18 +233,18 @@ async fn a_topic_that_is_named_twice_is_not_changed() {
     };
     let mut deleted = connection.call(6, &request).await.responses;
     deleted.sort_by(|a, b| a.name.cmp(&b.name));
-    let told = deleted.iter().map(|topic| {
+    let code_of = deleted.iter().map(|topic| {
         let code = ErrorCode::from_code(topic.error_code);
         assert_eq!(topic.error_message.is_some(), code.is_error(), "{topic:?}");
         (topic.name.as_deref().unwrap_or_default(), code)
     });
-    let told: Vec<_> = told.collect();
+    let code_of: Vec<_> = code_of.collect();
     let expected = [
         ("absent", ErrorCode::UnknownTopicOrPartition),
         ("gone", ErrorCode::None),
         ("kept", ErrorCode::InvalidRequest),
     ];
-    assert_eq!(told, expected);
+    assert_eq!(code_of, expected);
     assert_eq!(node.produce("kept", 0, batch(1, &["a"])).await.error_code, 0);
     let absent = node.produce("kept", 1, batch(1, &["a"])).await.error_code;
     let absent = ErrorCode::from_code(absent);
@@ -268,10 +268,10 @@ async fn topics_are_described_by_pages_of_at_most_the_brokers_size() {
             cursor,
             ..Default::default()
         };
-        let answer = connection.call(0, &request).await;
-        let partitions = answer.topics[0].partitions.iter();
+        let response = connection.call(0, &request).await;
+        let partitions = response.topics[0].partitions.iter();
         pages.push(partitions.map(|p| p.partition_index).collect::<Vec<_>>());
-        cursor = answer.next_cursor.map(|next| Cursor {
+        cursor = response.next_cursor.map(|next| Cursor {
             topic_name: next.topic_name,
             partition_index: next.partition_index,
             ..Default::default()
@@ -294,8 +294,8 @@ async fn a_request_with_many_names_takes_linear_time_and_memory() {
         timeout_ms: 5_000,
         ..Default::default()
     };
-    let answer = connection.call(3, &request).await;
-    assert_eq!(answer.results.len(), 20_000);
+    let response = connection.call(3, &request).await;
+    assert_eq!(response.results.len(), 20_000);
     let names = (0..40_000).map(|n| new_topic(&format!("t{}", n / 2)));
     let topics: Vec<CreatableTopic> = names.collect();
     let codes = create(&mut connection, &topics).await;
@@ -304,7 +304,7 @@ async fn a_request_with_many_names_takes_linear_time_and_memory() {
     // A copy of this name for each partition would be ten gigabytes.
     let partitions: Vec<_> = (0..300_000).map(|index| (index, -1)).collect();
     let long = "x".repeat(32_000);
-    let answer = connection.call(11, &list(&long, &partitions)).await;
-    assert_eq!(answer.topics[0].partitions.len(), 300_000);
+    let response = connection.call(11, &list(&long, &partitions)).await;
+    assert_eq!(response.topics[0].partitions.len(), 300_000);
     node.stop().await;
 }

@@ -14,7 +14,7 @@ use odeon_tests::node::{create_topic_request, list_offset_request};
 use odeon_tests::requests::{commit_request, committed_request, fetch_request};
 
 use super::client::{Client, Done, wrong};
-use super::known::Place;
+use super::known::PartitionKey;
 use super::records::decode;
 
 /// The earliest offset, for [`offset`].
@@ -22,7 +22,7 @@ pub const EARLIEST: i64 = -2;
 /// The latest offset, for [`offset`].
 pub const LATEST: i64 = -1;
 
-type Answer<T> = Done<Result<T, ErrorCode>>;
+type Reply<T> = Done<Result<T, ErrorCode>>;
 
 fn code<T>(code: i16, value: T) -> Result<T, ErrorCode> {
     match ErrorCode::from_code(code) {
@@ -36,25 +36,25 @@ pub async fn create_topic(
     name: &str,
     partitions: i32,
     configs: &[(&str, &str)],
-) -> Answer<String> {
+) -> Reply<String> {
     let request = create_topic_request(name, partitions, configs);
-    let answer = client.call(7, &request).await?.topics.remove(0);
-    Ok(code(answer.error_code, answer.topic_id.to_string()))
+    let response = client.call(7, &request).await?.topics.remove(0);
+    Ok(code(response.error_code, response.topic_id.to_string()))
 }
 
-pub async fn delete_topic(client: &mut Client, name: &str) -> Answer<()> {
+pub async fn delete_topic(client: &mut Client, name: &str) -> Reply<()> {
     let topic = DeleteTopicState { name: Some(name.to_owned()), ..Default::default() };
     let request =
         DeleteTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-    let answer = client.call(6, &request).await?.responses.remove(0);
-    Ok(code(answer.error_code, ()))
+    let response = client.call(6, &request).await?.responses.remove(0);
+    Ok(code(response.error_code, ()))
 }
 
 /// The names, ids and leader epochs of all topics.
 pub async fn topics(client: &mut Client) -> Done<Vec<(String, String, Vec<i32>)>> {
     let request = MetadataRequest { topics: None, ..Default::default() };
-    let answer = client.call(12, &request).await?;
-    let topics = answer.topics.into_iter().map(|mut topic| {
+    let response = client.call(12, &request).await?;
+    let topics = response.topics.into_iter().map(|mut topic| {
         let partitions = &mut topic.partitions;
         partitions.sort_by_key(|partition| partition.partition_index);
         let epochs = partitions.iter().map(|partition| partition.leader_epoch);
@@ -73,28 +73,28 @@ pub async fn quorum(client: &mut Client) -> Done<(i32, i64)> {
         ..Default::default()
     };
     let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-    let mut answer = client.call(2, &request).await?;
-    let found = answer.topics.remove(0).partitions.remove(0);
+    let mut response = client.call(2, &request).await?;
+    let found = response.topics.remove(0).partitions.remove(0);
     Ok((found.leader_epoch, found.high_watermark))
 }
 
-pub async fn offset(client: &mut Client, place: &Place, timestamp: i64) -> Answer<i64> {
+pub async fn offset(client: &mut Client, place: &PartitionKey, timestamp: i64) -> Reply<i64> {
     let request = list_offset_request(&place.0, place.1, timestamp);
-    let mut answer = client.call(7, &request).await?;
-    let found = answer.topics.remove(0).partitions.remove(0);
+    let mut response = client.call(7, &request).await?;
+    let found = response.topics.remove(0).partitions.remove(0);
     Ok(code(found.error_code, found.offset))
 }
 
 /// Fetches from an offset, and drops the earlier records of its batch.
 pub async fn fetch(
     client: &mut Client,
-    place: &Place,
+    place: &PartitionKey,
     from: i64,
     max_wait_ms: i32,
-) -> Answer<Vec<(i64, u64)>> {
+) -> Reply<Vec<(i64, u64)>> {
     let request = fetch_request((&place.0, place.1), from, max_wait_ms, 5_000);
-    let mut answer = client.call(12, &request).await?;
-    let partition = answer.responses.remove(0).partitions.remove(0);
+    let mut response = client.call(12, &request).await?;
+    let partition = response.responses.remove(0).partitions.remove(0);
     let set: Bytes = partition.records.unwrap_or_default();
     match decode(&set) {
         Ok(mut records) => {
@@ -105,7 +105,7 @@ pub async fn fetch(
     }
 }
 
-pub async fn delete_records(client: &mut Client, place: &Place, offset: i64) -> Answer<i64> {
+pub async fn delete_records(client: &mut Client, place: &PartitionKey, offset: i64) -> Reply<i64> {
     let partition =
         DeleteRecordsPartition { partition_index: place.1, offset, ..Default::default() };
     let topic = DeleteRecordsTopic {
@@ -115,8 +115,8 @@ pub async fn delete_records(client: &mut Client, place: &Place, offset: i64) -> 
     };
     let request =
         DeleteRecordsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-    let mut answer = client.call(2, &request).await?;
-    let done = answer.topics.remove(0).partitions.remove(0);
+    let mut response = client.call(2, &request).await?;
+    let done = response.topics.remove(0).partitions.remove(0);
     Ok(code(done.error_code, done.low_watermark))
 }
 
@@ -127,20 +127,20 @@ pub async fn commit(
     member: (&str, i32),
     index: i32,
     offset: i64,
-) -> Answer<()> {
+) -> Reply<()> {
     let request = commit_request(group, Some(member), ("orders", index), offset);
-    let mut answer = client.call(8, &request).await?;
-    let partition = answer.topics.remove(0).partitions.remove(0);
+    let mut response = client.call(8, &request).await?;
+    let partition = response.topics.remove(0).partitions.remove(0);
     Ok(code(partition.error_code, ()))
 }
 
 /// The committed offset of partition `index` of `orders`, -1 without one.
-pub async fn committed(client: &mut Client, group: &str, index: i32) -> Answer<i64> {
+pub async fn committed(client: &mut Client, group: &str, index: i32) -> Reply<i64> {
     let request = committed_request(group, ("orders", index));
-    let answer = client.call(7, &request).await?;
-    if let Err(error) = code(answer.error_code, ()) {
+    let response = client.call(7, &request).await?;
+    if let Err(error) = code(response.error_code, ()) {
         return Ok(Err(error));
     }
-    let partition = &answer.topics[0].partitions[0];
+    let partition = &response.topics[0].partitions[0];
     Ok(code(partition.error_code, partition.committed_offset))
 }

@@ -9,17 +9,17 @@ use super::World;
 use super::ask;
 use super::client::{Client, Done, wrong};
 use super::group::GROUP;
-use super::known::{Found, Life, Place};
+use super::known::{Found, PartitionKey, TopicState};
 
 /// How long a node may take to lead everything and to load its groups.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Compares everything that the node serves with the model.
 pub async fn check(world: &World, mut client: Client) -> Done<()> {
     check_quorum(world, &mut client).await?;
     check_topics(world, &mut client).await?;
-    let there = world.known().there();
-    for (name, partitions) in there {
+    let existing = world.known().existing();
+    for (name, partitions) in existing {
         for index in 0..partitions {
             check_partition(world, &mut client, &(name.clone(), index)).await?;
         }
@@ -50,11 +50,14 @@ async fn check_topics(world: &World, client: &mut Client) -> Done<()> {
     let found = ask::topics(client).await?;
     let mut known = world.known();
     for (name, topic) in &mut known.topics {
-        let there = found.iter().find(|(found, ..)| found == name);
-        match (topic.life, there) {
-            (Life::There, None) => return wrong(format!("topic {name} is lost")),
-            (Life::Gone, Some(_)) => return wrong(format!("topic {name} came back")),
-            (Life::There | Life::Creating | Life::Deleting, Some((_, id, epochs))) => {
+        let existing = found.iter().find(|(found, ..)| found == name);
+        match (topic.state, existing) {
+            (TopicState::Exists, None) => return wrong(format!("topic {name} is lost")),
+            (TopicState::Gone, Some(_)) => return wrong(format!("topic {name} came back")),
+            (
+                TopicState::Exists | TopicState::Creating | TopicState::Deleting,
+                Some((_, id, epochs)),
+            ) => {
                 if epochs.len() != topic.partitions as usize {
                     return wrong(format!("topic {name} has {} partitions", epochs.len()));
                 }
@@ -66,28 +69,28 @@ async fn check_topics(world: &World, client: &mut Client) -> Done<()> {
                 if topic.id.as_ref().is_some_and(|known| known != id) {
                     return wrong(format!("topic {name} has another id"));
                 }
-                (topic.life, topic.id) = (Life::There, Some(id.clone()));
+                (topic.state, topic.id) = (TopicState::Exists, Some(id.clone()));
             }
-            (Life::Creating | Life::Deleting, None) => topic.life = Life::Gone,
-            (Life::Gone, None) => {}
+            (TopicState::Creating | TopicState::Deleting, None) => topic.state = TopicState::Gone,
+            (TopicState::Gone, None) => {}
         }
     }
     for lost in ["orders", "short"] {
         // Unlike the other topics, these are created again under the same name.
-        if known.topics.get(lost).is_some_and(|t| t.life == Life::Gone) {
+        if known.topics.get(lost).is_some_and(|t| t.state == TopicState::Gone) {
             known.topics.remove(lost);
         }
     }
-    let stranger =
+    let unexpected =
         found.iter().find(|(name, ..)| !name.starts_with("__") && !known.topics.contains_key(name));
-    match stranger {
+    match unexpected {
         Some((name, ..)) => wrong(format!("nobody asked for topic {name}")),
         None => Ok(()),
     }
 }
 
-async fn check_partition(world: &World, client: &mut Client, place: &Place) -> Done<()> {
-    let until = world.clock.monotonic() + PATIENCE;
+async fn check_partition(world: &World, client: &mut Client, place: &PartitionKey) -> Done<()> {
+    let until = world.clock.monotonic() + TIMEOUT;
     let start = loop {
         match ask::offset(client, place, ask::EARLIEST).await? {
             Ok(start) => break start,
@@ -124,12 +127,12 @@ async fn check_partition(world: &World, client: &mut Client, place: &Place) -> D
         return wrong(what);
     }
     let partition = known.partitions.entry(place.clone()).or_default();
-    partition.starts_answered.push((start, now));
+    partition.starts_reported.push((start, now));
     Ok(())
 }
 
 async fn check_commit(world: &World, client: &mut Client, index: i32) -> Done<()> {
-    let until = world.clock.monotonic() + PATIENCE;
+    let until = world.clock.monotonic() + TIMEOUT;
     let found = loop {
         match ask::committed(client, GROUP, index).await? {
             Ok(offset) => break offset,
@@ -146,10 +149,10 @@ async fn check_commit(world: &World, client: &mut Client, index: i32) -> Done<()
     let mut known = world.known();
     let commit = known.commits.entry((GROUP, index)).or_default();
     let acknowledged = commit.acknowledged.unwrap_or(-1);
-    if found != acknowledged && !commit.unanswered.contains(&found) {
+    if found != acknowledged && !commit.unacknowledged.contains(&found) {
         return wrong(format!("the commit of {index} was {acknowledged}, not {found}"));
     }
     commit.acknowledged = (found != -1).then_some(found);
-    commit.unanswered.clear();
+    commit.unacknowledged.clear();
     Ok(())
 }

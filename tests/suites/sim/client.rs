@@ -47,7 +47,7 @@ impl Client {
     pub async fn send<R: Request>(&mut self, version: i16, request: &R) -> Done<()> {
         self.correlation_id += 1;
         let frame = frame_of(self.correlation_id, version, request);
-        if self.end.has_come() {
+        if self.end.is_reached() {
             return Err(Stop::Gone);
         }
         let (name, sum) = (self.name, digest(&frame));
@@ -56,10 +56,10 @@ impl Client {
         sent.map_err(|_| Stop::Gone)
     }
 
-    pub async fn answer<R: Request>(&mut self, version: i16) -> Done<R::Response> {
+    pub async fn receive<R: Request>(&mut self, version: i16) -> Done<R::Response> {
         let frame = self.read_frame().await.map_err(|_| Stop::Gone)?;
         // A response that is sent after the crash would not reach a real client.
-        if self.end.has_come() {
+        if self.end.is_reached() {
             return Err(Stop::Gone);
         }
         let (name, sum) = (self.name, digest(&frame));
@@ -79,6 +79,6 @@ impl Client {
 
     pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> Done<R::Response> {
         self.send(version, request).await?;
-        self.answer::<R>(version).await
+        self.receive::<R>(version).await
     }
 }

@@ -17,7 +17,7 @@ pub struct End(Arc<Inner>);
 struct Inner {
     at_operation: u64,
     done: AtomicU64,
-    come: AtomicBool,
+    reached: AtomicBool,
     woken: Notify,
 }
 
@@ -27,13 +27,13 @@ impl End {
         Self(Arc::new(Inner {
             at_operation,
             done: AtomicU64::new(0),
-            come: AtomicBool::new(false),
+            reached: AtomicBool::new(false),
             woken: Notify::new(),
         }))
     }
 
-    pub fn has_come(&self) -> bool {
-        self.0.come.load(Ordering::Relaxed)
+    pub fn is_reached(&self) -> bool {
+        self.0.reached.load(Ordering::Relaxed)
     }
 
     /// The number of disk operations so far.
@@ -42,8 +42,8 @@ impl End {
     }
 
     /// Waits for the crash.
-    pub async fn comes(&self) {
-        while !self.has_come() {
+    pub async fn wait(&self) {
+        while !self.is_reached() {
             self.0.woken.notified().await;
         }
     }
@@ -54,12 +54,12 @@ impl End {
         let end = self.clone();
         Arc::new(move |operation, path| {
             let inner = &end.0;
-            if !end.has_come() {
+            if !end.is_reached() {
                 history.note(format!("disk {operation:?} {}", path.display()));
                 if inner.done.fetch_add(1, Ordering::Relaxed) < inner.at_operation {
                     return Ok(());
                 }
-                inner.come.store(true, Ordering::Relaxed);
+                inner.reached.store(true, Ordering::Relaxed);
                 inner.woken.notify_one();
                 if let Some(disk) = &killed {
                     disk.kill_process();

@@ -84,7 +84,7 @@ async fn take_part(
         known.next_value += 1;
         let offset = known.next_value as i64;
         let commit = known.commits.entry((GROUP, index)).or_default();
-        commit.unanswered.push(offset);
+        commit.unacknowledged.push(offset);
         offset
     };
     match ask::commit(client, GROUP, member, index, offset).await? {
@@ -93,7 +93,7 @@ async fn take_part(
             known.counts.commits += 1;
             let commit = known.commits.entry((GROUP, index)).or_default();
             commit.acknowledged = Some(offset);
-            commit.unanswered.clear();
+            commit.unacknowledged.clear();
             Ok(true)
         }
         Err(_) => Ok(false),

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Topic and partition.
-pub type Place = (String, i32);
+pub type PartitionKey = (String, i32);
 
 /// A topic's state, according to the responses so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Life {
+pub enum TopicState {
     /// The creation was requested.
     Creating,
     /// The topic exists.
-    There,
+    Exists,
     /// The deletion was requested.
     Deleting,
     /// The topic does not exist, and must not reappear.
@@ -22,7 +22,7 @@ pub enum Life {
 /// A topic.
 #[derive(Debug)]
 pub struct Topic {
-    pub life: Life,
+    pub state: TopicState,
     pub id: Option<String>,
     pub partitions: i32,
     /// The leader epochs of the partitions, as they were seen.
@@ -39,11 +39,11 @@ pub struct Partition {
     /// The records that were acknowledged or read, by offset. They must never change.
     pub witnessed: BTreeMap<i64, u64>,
     /// The highest offset that was given to DeleteRecords.
-    pub start_asked: i64,
+    pub start_requested: i64,
     /// The log start offsets that this incarnation reported, and when.
-    pub starts_answered: Vec<(i64, Duration)>,
+    pub starts_reported: Vec<(i64, Duration)>,
     /// The start that a checkpoint has made durable.
-    pub start_promised: i64,
+    pub start_durable: i64,
 }
 
 /// A committed offset.
@@ -51,7 +51,7 @@ pub struct Partition {
 pub struct Commit {
     pub acknowledged: Option<i64>,
     /// Later commits whose outcome is unknown.
-    pub unanswered: Vec<i64>,
+    pub unacknowledged: Vec<i64>,
 }
 
 /// A batch whose outcome is unknown.
@@ -65,8 +65,8 @@ pub struct Batch {
 #[derive(Debug, Default)]
 pub struct Producer {
     pub id: Option<(i64, i16)>,
-    pub next_sequence: BTreeMap<Place, i32>,
-    pub pending: BTreeMap<Place, VecDeque<Batch>>,
+    pub next_sequence: BTreeMap<PartitionKey, i32>,
+    pub pending: BTreeMap<PartitionKey, VecDeque<Batch>>,
 }
 
 /// The whole model.
@@ -75,7 +75,7 @@ pub struct Known {
     /// The term of the metadata quorum, and how far it had committed.
     pub quorum: (i32, i64),
     pub topics: BTreeMap<String, Topic>,
-    pub partitions: BTreeMap<Place, Partition>,
+    pub partitions: BTreeMap<PartitionKey, Partition>,
     pub commits: BTreeMap<(&'static str, i32), Commit>,
     pub producer_ids: BTreeSet<i64>,
     pub producers: BTreeMap<&'static str, Producer>,
@@ -88,7 +88,7 @@ pub struct Known {
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Counts {
     pub runs: u64,
-    pub lives: u64,
+    pub incarnations: u64,
     pub power_cuts: u64,
     pub operations: u64,
     pub acknowledged: u64,
@@ -104,7 +104,7 @@ pub struct Counts {
 impl std::ops::AddAssign for Counts {
     fn add_assign(&mut self, other: Self) {
         self.runs += other.runs;
-        self.lives += other.lives;
+        self.incarnations += other.incarnations;
         self.power_cuts += other.power_cuts;
         self.operations += other.operations;
         self.acknowledged += other.acknowledged;
@@ -120,10 +120,10 @@ impl std::ops::AddAssign for Counts {
 
 impl Known {
     /// The topics that are known to exist, with their partition counts.
-    pub fn there(&self) -> Vec<(String, i32)> {
+    pub fn existing(&self) -> Vec<(String, i32)> {
         let topics = self.topics.iter();
         topics
-            .filter(|(_, topic)| topic.life == Life::There)
+            .filter(|(_, topic)| topic.state == TopicState::Exists)
             .map(|(name, topic)| (name.clone(), topic.partitions))
             .collect()
     }
@@ -132,7 +132,7 @@ impl Known {
     ///
     /// # Errors
     /// If the offset had another record, or if no client sent this one.
-    pub fn witness(&mut self, place: &Place, offset: i64, value: u64) -> Result<(), String> {
+    pub fn witness(&mut self, place: &PartitionKey, offset: i64, value: u64) -> Result<(), String> {
         let partition = self.partitions.entry(place.clone()).or_default();
         if !partition.sent.contains(&value) {
             return Err(format!("{place:?}: nobody sent record {value} at {offset}"));
@@ -146,11 +146,11 @@ impl Known {
     }
 
     /// At the end of an incarnation, marks the log starts as durable that a checkpoint must have covered.
-    pub fn promise_starts(&mut self, now: Duration, interval: Duration) {
+    pub fn mark_starts_durable(&mut self, now: Duration, interval: Duration) {
         for partition in self.partitions.values_mut() {
-            for (start, at) in partition.starts_answered.drain(..) {
+            for (start, at) in partition.starts_reported.drain(..) {
                 if now.saturating_sub(at) > interval {
-                    partition.start_promised = partition.start_promised.max(start);
+                    partition.start_durable = partition.start_durable.max(start);
                 }
             }
         }
@@ -160,17 +160,17 @@ impl Known {
     ///
     /// # Errors
     /// The violated guarantee.
-    pub fn check(&mut self, place: &Place, found: &Found) -> Result<(), String> {
+    pub fn check(&mut self, place: &PartitionKey, found: &Found) -> Result<(), String> {
         let retained = self.topics.get(&place.0).is_some_and(|t| t.retained);
         let partition = self.partitions.entry(place.clone()).or_default();
         let (start, end) = (found.start, found.end);
-        if start < partition.start_promised {
-            let promised = partition.start_promised;
-            return Err(format!("{place:?}: starts at {start}, and {promised} was durable"));
+        if start < partition.start_durable {
+            let durable = partition.start_durable;
+            return Err(format!("{place:?}: starts at {start}, and {durable} was durable"));
         }
-        if !retained && start > partition.start_asked {
-            let asked = partition.start_asked;
-            return Err(format!("{place:?}: starts at {start}, not at {asked}"));
+        if !retained && start > partition.start_requested {
+            let requested = partition.start_requested;
+            return Err(format!("{place:?}: starts at {start}, not at {requested}"));
         }
         let dense = (start..end).eq(found.records.iter().map(|(offset, _)| *offset));
         if !dense {
@@ -189,9 +189,9 @@ impl Known {
         let records: BTreeMap<i64, u64> = found.records.iter().copied().collect();
         for (offset, value) in partition.witnessed.range(start..) {
             if records.get(offset) != Some(value) {
-                let there = records.get(offset);
+                let existing = records.get(offset);
                 return Err(format!(
-                    "{place:?}: record {value} was at {offset}, now {there:?} is ({start}..{end})"
+                    "{place:?}: record {value} was at {offset}, now {existing:?} is ({start}..{end})"
                 ));
             }
         }

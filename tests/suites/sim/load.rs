@@ -12,7 +12,7 @@ use odeon_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use super::World;
 use super::ask;
 use super::client::{Client, Done, wrong};
-use super::known::{Batch, Life, Partition, Place, Producer, Topic};
+use super::known::{Batch, Partition, PartitionKey, Producer, Topic, TopicState};
 use super::records::encode;
 
 /// The limit for a producer's batches in flight.
@@ -47,19 +47,20 @@ async fn create(
     if world.known().topics.contains_key(name) {
         return Ok(());
     }
-    let topic = Topic { life: Life::Creating, id: None, partitions, epochs: Vec::new(), retained };
+    let topic =
+        Topic { state: TopicState::Creating, id: None, partitions, epochs: Vec::new(), retained };
     world.known().topics.insert(name.to_owned(), topic);
     let mut configs = vec![("internal.segment.bytes", "2000"), ("index.interval.bytes", "300")];
     if retained {
         configs.extend([("retention.bytes", "5000"), ("file.delete.delay.ms", "100")]);
     }
-    let answer = ask::create_topic(client, name, partitions, &configs).await?;
+    let response = ask::create_topic(client, name, partitions, &configs).await?;
     let mut known = world.known();
-    match answer {
+    match response {
         Ok(id) => {
             known.counts.topics += 1;
             let topic = known.topics.get_mut(name).unwrap();
-            (topic.life, topic.id) = (Life::There, Some(id));
+            (topic.state, topic.id) = (TopicState::Exists, Some(id));
         }
         Err(error) => return wrong(format!("{name} cannot be created: {error:?}")),
     }
@@ -67,17 +68,17 @@ async fn create(
 }
 
 async fn delete(world: &World, client: &mut Client) -> Done<()> {
-    let there = world.known().there();
-    let victim = there.iter().find(|(name, _)| name.starts_with('t'));
+    let existing = world.known().existing();
+    let victim = existing.iter().find(|(name, _)| name.starts_with('t'));
     let Some((name, _)) = victim else {
         return Ok(());
     };
-    world.known().topics.get_mut(name).unwrap().life = Life::Deleting;
+    world.known().topics.get_mut(name).unwrap().state = TopicState::Deleting;
     match ask::delete_topic(client, name).await? {
         Ok(()) => {
             let mut known = world.known();
             known.counts.deletions += 1;
-            known.topics.get_mut(name).unwrap().life = Life::Gone;
+            known.topics.get_mut(name).unwrap().state = TopicState::Gone;
             Ok(())
         }
         Err(error) => wrong(format!("{name} cannot be deleted: {error:?}")),
@@ -85,7 +86,7 @@ async fn delete(world: &World, client: &mut Client) -> Done<()> {
 }
 
 async fn delete_records(world: &World, client: &mut Client) -> Done<()> {
-    let Some(place) = world.any_place() else {
+    let Some(place) = world.any_partition() else {
         return Ok(());
     };
     let earliest = ask::offset(client, &place, ask::EARLIEST).await?;
@@ -97,14 +98,14 @@ async fn delete_records(world: &World, client: &mut Client) -> Done<()> {
     {
         let mut known = world.known();
         let partition: &mut Partition = known.partitions.entry(place.clone()).or_default();
-        partition.start_asked = partition.start_asked.max(to);
+        partition.start_requested = partition.start_requested.max(to);
     }
     if let Ok(start) = ask::delete_records(client, &place, to).await? {
         let now = world.clock.monotonic();
         let mut known = world.known();
         known.counts.starts_moved += 1;
         let partition = known.partitions.entry(place).or_default();
-        partition.starts_answered.push((start, now));
+        partition.starts_reported.push((start, now));
     }
     Ok(())
 }
@@ -146,15 +147,15 @@ async fn new_id(
         producer_epoch: -1,
         ..Default::default()
     };
-    let answer = client.call(4, &request).await?;
-    if answer.error_code != 0 {
+    let response = client.call(4, &request).await?;
+    if response.error_code != 0 {
         return Ok(None);
     }
     let mut known = world.known();
-    if !known.producer_ids.insert(answer.producer_id) {
-        return wrong(format!("producer id {} was given out before", answer.producer_id));
+    if !known.producer_ids.insert(response.producer_id) {
+        return wrong(format!("producer id {} was given out before", response.producer_id));
     }
-    let id = Some((answer.producer_id, answer.producer_epoch));
+    let id = Some((response.producer_id, response.producer_epoch));
     let producer = Producer { id, ..Producer::default() };
     known.producers.insert(name, producer);
     Ok(id)
@@ -167,9 +168,9 @@ async fn send_round(
     name: &'static str,
     id: (i64, i16),
 ) -> Done<()> {
-    let mut sent: Vec<(Place, Batch)> = Vec::new();
+    let mut sent: Vec<(PartitionKey, Batch)> = Vec::new();
     for _ in 0..=world.rng.below(IN_FLIGHT as u64) {
-        let Some(place) = world.any_place() else {
+        let Some(place) = world.any_partition() else {
             break;
         };
         let position = sent.iter().filter(|(other, _)| *other == place).count();
@@ -193,20 +194,20 @@ async fn send_round(
         client.send(12, &request).await?;
         sent.push((place, batch));
     }
-    let mut refused = HashSet::new();
+    let mut rejected = HashSet::new();
     for (place, batch) in sent {
-        let mut answer = client.answer::<ProduceRequest>(12).await?;
-        let answer = answer.responses.remove(0).partition_responses.remove(0);
-        let first = !refused.contains(&place);
-        if !heard(world, name, &place, &batch, &answer, first)? {
-            refused.insert(place);
+        let mut response = client.receive::<ProduceRequest>(12).await?;
+        let response = response.responses.remove(0).partition_responses.remove(0);
+        let first = !rejected.contains(&place);
+        if !apply_response(world, name, &place, &batch, &response, first)? {
+            rejected.insert(place);
         }
     }
     Ok(())
 }
 
 /// The pending batch at this position, or a new one if there is none.
-fn batch_at(world: &World, name: &'static str, place: &Place, position: usize) -> Batch {
+fn batch_at(world: &World, name: &'static str, place: &PartitionKey, position: usize) -> Batch {
     let mut known = world.known();
     let first = known.next_value;
     let producer = known.producers.entry(name).or_default();
@@ -227,18 +228,18 @@ fn batch_at(world: &World, name: &'static str, place: &Place, position: usize) -
 }
 
 /// Updates the model, and returns whether the batch was written. `first` means that no earlier batch was rejected.
-fn heard(
+fn apply_response(
     world: &World,
     name: &'static str,
-    place: &Place,
+    place: &PartitionKey,
     batch: &Batch,
-    answer: &PartitionProduceResponse,
+    response: &PartitionProduceResponse,
     first: bool,
 ) -> Done<bool> {
     let mut known = world.known();
-    match ErrorCode::from_code(answer.error_code) {
+    match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => {
-            for (offset, value) in (answer.base_offset..).zip(&batch.values) {
+            for (offset, value) in (response.base_offset..).zip(&batch.values) {
                 if let Err(what) = known.witness(place, offset, *value) {
                     return wrong(what);
                 }
@@ -265,7 +266,7 @@ fn heard(
 pub async fn consume(world: &World, mut client: Client, until: Duration) -> Done<()> {
     while world.clock.monotonic() < until {
         world.pause(80_000).await;
-        let Some(place) = world.any_place() else {
+        let Some(place) = world.any_partition() else {
             continue;
         };
         let from = {

@@ -18,9 +18,9 @@ const CLERKS: usize = 4;
 /// The default number of rounds: each fault, at a coordinator and at a leader.
 const ROUNDS: usize = 6;
 /// The time between two faults.
-const PEACE: Duration = Duration::from_millis(300);
+const FAULT_INTERVAL: Duration = Duration::from_millis(300);
 /// How long a node is isolated. This is longer than a failover takes.
-const CUT: Duration = Duration::from_secs(3);
+const ISOLATION: Duration = Duration::from_secs(3);
 
 fn rounds() -> usize {
     let asked = std::env::var("ODEON_BANK_ROUNDS").ok();
@@ -50,14 +50,14 @@ fn victim(cluster: &TestCluster, round: usize) -> NodeId {
 }
 
 /// Injects the round's fault, and ends it.
-async fn strike(cluster: &TestCluster, bank: &Bank, round: usize) {
+async fn inject_fault(cluster: &TestCluster, bank: &Bank, round: usize) {
     let victim = victim(cluster, round);
     if !cluster.is_on(victim) {
         return;
     }
     if round % 3 == 2 {
         cluster.isolate(victim);
-        tokio::time::sleep(CUT).await;
+        tokio::time::sleep(ISOLATION).await;
         cluster.heal();
         return;
     }
@@ -85,11 +85,11 @@ fn transfers_are_atomic_whichever_node_fails() {
             })
             .collect();
         for round in 0..rounds() {
-            tokio::time::sleep(PEACE).await;
+            tokio::time::sleep(FAULT_INTERVAL).await;
             let before = bank.committed();
-            strike(&cluster, &bank, round).await;
+            inject_fault(&cluster, &bank, round).await;
             while bank.committed() == before {
-                tokio::time::sleep(PEACE / 10).await;
+                tokio::time::sleep(FAULT_INTERVAL / 10).await;
             }
             bank.audit().await.unwrap();
         }

@@ -45,10 +45,10 @@ async fn committed(cluster: &TestCluster) -> i64 {
     let request = committed_request("g", ("t", 0));
     loop {
         if client.find_coordinator(NODE, "g").await.is_ok()
-            && let Ok(answer) = client.call(NODE, 7, &request).await
-            && answer.error_code == 0
+            && let Ok(response) = client.call(NODE, 7, &request).await
+            && response.error_code == 0
         {
-            return answer.topics[0].partitions[0].committed_offset;
+            return response.topics[0].partitions[0].committed_offset;
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -17,8 +17,8 @@ fn appends(criterion: &mut Criterion) {
     for (name, records, size_bytes) in
         [("1x100B", 1, 100), ("64x1KiB", 64, 1024), ("1000x1KiB", 1_000, 1024)]
     {
-        let folder = tempfile::tempdir().expect("a directory");
-        let manager = open(folder.path());
+        let directory = tempfile::tempdir().expect("a directory");
+        let manager = open(directory.path());
         let (_log, mut writer) = log(&manager);
         let prepared = PreparedBatch::from_trusted(batch(records, size_bytes, Compression::None));
         let prepared = prepared.expect("it is whole");
@@ -32,8 +32,8 @@ fn appends(criterion: &mut Criterion) {
 
 /// 200 MB in batches of 64 KiB.
 fn reads(criterion: &mut Criterion) {
-    let folder = tempfile::tempdir().expect("a directory");
-    let manager = open(folder.path());
+    let directory = tempfile::tempdir().expect("a directory");
+    let manager = open(directory.path());
     let (log, mut writer) = log(&manager);
     let prepared =
         PreparedBatch::from_trusted(batch(64, 1024, Compression::None)).expect("it is whole");
@@ -66,7 +66,7 @@ fn reads(criterion: &mut Criterion) {
         bench.iter_batched(
             || (),
             |()| {
-                let manager = open(folder.path());
+                let manager = open(directory.path());
                 manager.load_all().expect("it is whole");
                 // Dropped without a stop: the next one starts after a kill, too.
                 manager

@@ -78,8 +78,8 @@ fn one_partition(criterion: &mut Criterion) {
         ("reserved blocks", Blocks::Reserved),
         ("written blocks", Blocks::Written),
     ] {
-        let folder = tempfile::tempdir_in(".").expect("a directory");
-        let file = Growing::new(&folder.path().join("0"), blocks);
+        let directory = tempfile::tempdir_in(".").expect("a directory");
+        let file = Growing::new(&directory.path().join("0"), blocks);
         group.bench_function(name, |bench| {
             bench.iter(|| {
                 file.write(1);
@@ -93,8 +93,8 @@ fn one_partition(criterion: &mut Criterion) {
 fn many_partitions(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("sync/12 partitions");
     for (name, blocks) in [("reserved", Blocks::Reserved), ("written", Blocks::Written)] {
-        let folder = tempfile::tempdir_in(".").expect("a directory");
-        let file = |name: usize| Growing::new(&folder.path().join(name.to_string()), blocks);
+        let directory = tempfile::tempdir_in(".").expect("a directory");
+        let file = |name: usize| Growing::new(&directory.path().join(name.to_string()), blocks);
         let files: Vec<Growing> = (0..PARTITIONS).map(file).collect();
         let write = || files.iter().for_each(|file| file.write(1));
         group.bench_function(format!("each, four at once, {name}"), |bench| {
@@ -117,7 +117,7 @@ fn many_partitions(criterion: &mut Criterion) {
             });
         });
         // The data also goes to each partition's file, which the kernel writes back later.
-        let journal = Growing::new(&folder.path().join("journal"), Blocks::Written);
+        let journal = Growing::new(&directory.path().join("journal"), Blocks::Written);
         group.bench_function(format!("a journal of written blocks, {name}"), |bench| {
             bench.iter(|| {
                 journal.write(PARTITIONS);

@@ -21,13 +21,13 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     match arguments.target.client {
-        Make::Rdkafka => flood::<rdkafka::Producer>(arguments),
-        Make::Odeon => flood::<odeon::Producer>(arguments),
+        Make::Rdkafka => measure::<rdkafka::Producer>(arguments),
+        Make::Odeon => measure::<odeon::Producer>(arguments),
     }
 }
 
 /// Produces until the time limit, and prints how much was queued without a result.
-fn flood<P: Producer>(arguments: &Arguments) -> Result<()> {
+fn measure<P: Producer>(arguments: &Arguments) -> Result<()> {
     let limit = Duration::from_secs_f64(arguments.seconds);
     let payload = vec![b'o'; arguments.size_bytes];
     let mut producer = P::new(&arguments.target, &[])?;

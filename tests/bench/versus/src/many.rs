@@ -79,7 +79,7 @@ struct Load {
     next: AtomicU64,
     began: Instant,
     seconds: Duration,
-    turns: Semaphore,
+    permits: Semaphore,
 }
 
 /// One connection's results.
@@ -140,7 +140,7 @@ async fn load(arguments: &Arguments) -> Result<()> {
             true => LEADER_LIMIT,
             false => Duration::from_secs_f64(arguments.seconds),
         },
-        turns: Semaphore::new(arguments.in_flight),
+        permits: Semaphore::new(arguments.in_flight),
     });
     let depth = arguments.in_flight.div_ceil(links.len().max(1));
     let mut connections = JoinSet::new();
@@ -148,7 +148,9 @@ async fn load(arguments: &Arguments) -> Result<()> {
         let load = Arc::clone(&load);
         match arguments.once {
             true => connections.spawn(async move { each_once(link, &load).await }),
-            false => connections.spawn(async move { pour(link, &load, depth).await }),
+            false => {
+                connections.spawn(async move { produce_continuously(link, &load, depth).await })
+            }
         };
     }
     let mut latencies = Latencies::new(Duration::ZERO);
@@ -173,24 +175,24 @@ async fn load(arguments: &Arguments) -> Result<()> {
 }
 
 /// Keeps up to `depth` batches in flight until the time limit.
-async fn pour(mut link: Link, load: &Load, depth: usize) -> Result<Seen> {
+async fn produce_continuously(mut link: Link, load: &Load, depth: usize) -> Result<Seen> {
     let mut seen = Seen::new();
     let mut waiting = VecDeque::with_capacity(depth);
     loop {
         let is_over = load.began.elapsed() > load.seconds;
         if !is_over && waiting.len() < depth {
             // With more connections than permits, each waits for one. With fewer, there are enough.
-            let turn = load.turns.acquire().await?;
+            let permit = load.permits.acquire().await?;
             let partition = load.next.fetch_add(1, Ordering::Relaxed) % load.partitions;
             link.send(PRODUCE_VERSION, &load.request(partition)?).await?;
-            waiting.push_back((Instant::now(), turn));
+            waiting.push_back((Instant::now(), permit));
             continue;
         }
-        let Some((since, turn)) = waiting.pop_front() else {
+        let Some((since, permit)) = waiting.pop_front() else {
             return Ok(seen);
         };
         let is_taken = link.acknowledged().await?;
-        drop(turn);
+        drop(permit);
         seen.count(is_taken, since);
     }
 }
@@ -249,8 +251,8 @@ async fn commit(link: &mut Link, topic: &str, group: usize) -> Result<()> {
     let began = Instant::now();
     loop {
         link.send(COMMIT_VERSION, &request).await?;
-        let answer = link.receive::<OffsetCommitRequest>(COMMIT_VERSION).await?;
-        let code = answer.topics[0].partitions[0].error_code;
+        let response = link.receive::<OffsetCommitRequest>(COMMIT_VERSION).await?;
+        let code = response.topics[0].partitions[0].error_code;
         if code == 0 {
             return Ok(());
         }
@@ -345,14 +347,14 @@ impl Link {
         let length = self.stream.read_i32().await?;
         let mut frame = vec![0; usize::try_from(length)?];
         self.stream.read_exact(&mut frame).await?;
-        let (_, answer) = decode_response::<R>(frame.into(), version)?;
-        Ok(answer)
+        let (_, response) = decode_response::<R>(frame.into(), version)?;
+        Ok(response)
     }
 
     /// Whether the oldest batch in flight was accepted.
     async fn acknowledged(&mut self) -> Result<bool> {
-        let answer = self.receive::<ProduceRequest>(PRODUCE_VERSION).await?;
-        let partition = answer.responses.first();
+        let response = self.receive::<ProduceRequest>(PRODUCE_VERSION).await?;
+        let partition = response.responses.first();
         let partition = partition.and_then(|topic| topic.partition_responses.first());
         Ok(partition.is_some_and(|partition| partition.error_code == 0))
     }

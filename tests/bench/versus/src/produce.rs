@@ -67,13 +67,13 @@ pub(crate) struct FirstArguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     match arguments.target.client {
-        Make::Rdkafka => flood::<rdkafka::Producer>(arguments),
-        Make::Odeon => flood::<odeon::Producer>(arguments),
+        Make::Rdkafka => measure::<rdkafka::Producer>(arguments),
+        Make::Odeon => measure::<odeon::Producer>(arguments),
     }
 }
 
 /// Runs all producers concurrently, and prints their combined results.
-fn flood<P: Producer>(arguments: &Arguments) -> Result<()> {
+fn measure<P: Producer>(arguments: &Arguments) -> Result<()> {
     let size_bytes = arguments.size_bytes;
     let payloads = payloads(size_bytes);
     let mut producers = Vec::new();
@@ -172,7 +172,7 @@ fn produce(producer: &mut impl Producer, share: &Share<'_>) -> Result<()> {
         if sent % POLL_EVERY == 0 || due.is_some() {
             producer.poll(Duration::ZERO);
             if let Some(spans) = &mut spans {
-                spans.look(producer, share.size_bytes)?;
+                spans.print_if_due(producer, share.size_bytes)?;
             }
             if began.elapsed() > share.seconds {
                 break;
@@ -200,7 +200,7 @@ impl Spans {
         }
     }
 
-    fn look(&mut self, producer: &impl Producer, size_bytes: usize) -> Result<()> {
+    fn print_if_due(&mut self, producer: &impl Producer, size_bytes: usize) -> Result<()> {
         let seconds = self.from.elapsed();
         if seconds < self.every {
             return Ok(());

@@ -6,7 +6,7 @@ use odeon_kernel::Clock;
 use odeon_model::NodeId;
 
 use super::super::World;
-use super::machines::{come_back, come_back_after};
+use super::machines::{restart_after, restart_within};
 
 /// How long to wait for a new leader.
 const ELECTION: Duration = Duration::from_secs(4);
@@ -31,7 +31,7 @@ fn down(world: &World, id: NodeId, how: Down) {
 }
 
 /// All nodes fail together. One partition's leader restarts first, last or at a random time.
-pub async fn all_at_once(world: &World) {
+pub async fn all_together(world: &World) {
     let Some((leader, others)) = leader_and_others(world) else {
         return;
     };
@@ -48,7 +48,7 @@ pub async fn all_at_once(world: &World) {
     }
     world.pause(400).await;
     if world.rng.below(3) > 0 {
-        world.promised().await;
+        world.next_ack().await;
     }
     let how = match world.rng.below(3) {
         0 => Down::Killed,
@@ -67,7 +67,7 @@ pub async fn all_at_once(world: &World) {
             (1, true) => (2_500, 1_500),
             _ => (0, 2_000),
         };
-        come_back_after(world, id, at_least_ms, within_ms);
+        restart_after(world, id, at_least_ms, within_ms);
     }
 }
 
@@ -81,7 +81,7 @@ fn leader_and_others(world: &World) -> Option<(NodeId, Vec<NodeId>)> {
 
 /// A leader fails right after an acknowledgement, and its successor as soon as it leads.
 pub async fn one_after_the_other(world: &World) {
-    let Some((first, place)) = world.promised().await else {
+    let Some((first, place)) = world.next_ack().await else {
         return;
     };
     let Some((_, epoch)) = world.cluster.leader_of(&place.0, place.1) else {
@@ -95,7 +95,7 @@ pub async fn one_after_the_other(world: &World) {
         return;
     }
     down(world, first, how);
-    come_back(world, first, 600);
+    restart_within(world, first, 600);
     let until = world.clock.monotonic() + ELECTION;
     let second = loop {
         let leader = world.cluster.leader_of(&place.0, place.1);
@@ -115,6 +115,6 @@ pub async fn one_after_the_other(world: &World) {
     if world.cluster.is_on(second) {
         world.cluster.note(|| format!("and node {second}, which leads {place:?} now"));
         down(world, second, how);
-        come_back_after(world, second, 1_500, 3_000);
+        restart_after(world, second, 1_500, 3_000);
     }
 }

@@ -9,7 +9,7 @@ use odeon_model::NodeId;
 
 use super::super::World;
 use super::heal_later;
-use super::machines::come_back;
+use super::machines::restart_within;
 
 /// How long a node with a failed sync may take to exit, and then to start again.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,7 +49,7 @@ pub async fn failed_sync(world: &World, id: NodeId) {
     world.pause(1_500).await;
     if is_running() {
         world.cut_power(id, world.rng.below(2) == 0);
-        come_back(world, id, 1_000);
+        restart_within(world, id, 1_000);
     }
 }
 
@@ -64,7 +64,7 @@ pub async fn full(world: &World, id: NodeId) {
         world.pause(1_000).await;
         if world.cluster.running().contains(&id) {
             world.cluster.kill(id);
-            come_back(world, id, 500);
+            restart_within(world, id, 500);
         }
     }
 }

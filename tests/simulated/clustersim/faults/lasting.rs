@@ -7,7 +7,7 @@ use odeon_kernel::Clock;
 use odeon_kernel::sim::{DiskFault, DiskOp};
 use odeon_model::NodeId;
 
-use super::{come_back, heal};
+use super::{heal, restart_within};
 use crate::clustersim::World;
 use crate::clustersim::random::Choose;
 use crate::clustersim::rounds::Round;
@@ -52,7 +52,7 @@ pub async fn begin(world: &World, kind: Round) {
                 .store(node)
                 .set_faults(StoreFaults { failure_percent: 100, ..StoreFaults::default() });
             cluster.stop(node).await;
-            come_back(world, node, 100);
+            restart_within(world, node, 100);
         }
     }
 }

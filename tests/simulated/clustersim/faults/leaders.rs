@@ -6,18 +6,18 @@ use odeon_kernel::Clock;
 use odeon_model::{NodeId, TopicPartition};
 
 use super::super::{Place, World};
-use super::machines::come_back;
+use super::machines::restart_within;
 use super::{DEADLINE, heal_later, paths};
 
 /// How long to wait for a follower to get ahead of its leader's disk.
 const AHEAD: Duration = Duration::from_secs(1);
 /// How long the monitor uses its short interval after the quorum's leader fails.
-const CLOSELY: Duration = Duration::from_secs(2);
+const FAST_CHECKS: Duration = Duration::from_secs(2);
 
 /// Isolates a leader for longer than its session, and sometimes kills its actor meanwhile. Its stale requests reach the
 /// controller after a successor was elected.
 pub async fn cut_off(world: &World) {
-    let Some((id, place)) = world.promised().await else {
+    let Some((id, place)) = world.next_ack().await else {
         return;
     };
     world.cluster.isolate(id);
@@ -32,7 +32,7 @@ pub async fn cut_off(world: &World) {
 
 /// Kills a leader's actor while a follower has records that the leader has not synced.
 pub async fn ends_unsynced(world: &World) {
-    let Some((id, place)) = world.promised().await else {
+    let Some((id, place)) = world.next_ack().await else {
         return;
     };
     let slow = Duration::from_millis(50 + world.rng.below(300));
@@ -105,8 +105,8 @@ pub async fn controller(world: &World) {
     }
     if let Some(image) = world.cluster.image(leader) {
         let mut known = world.known();
-        known.decided = known.decided.max(image.position().index);
-        known.closely_until = world.clock.monotonic() + CLOSELY;
+        known.acknowledged_index = known.acknowledged_index.max(image.position().index);
+        known.fast_checks_until = world.clock.monotonic() + FAST_CHECKS;
     }
     world.cluster.note(|| format!("node {leader}, the controller, goes down"));
     match world.rng.below(4) {
@@ -118,5 +118,5 @@ pub async fn controller(world: &World) {
         1 => world.cluster.kill(leader),
         _ => world.cut_power(leader, true),
     }
-    come_back(world, leader, 600);
+    restart_within(world, leader, 600);
 }

@@ -12,12 +12,12 @@ use super::super::rounds::Round;
 const BOOTING: Duration = Duration::from_secs(60);
 
 /// Starts a node again after a while, unless it has been started by then.
-pub fn come_back(world: &World, id: NodeId, within_ms: u64) {
-    come_back_after(world, id, 0, within_ms);
+pub fn restart_within(world: &World, id: NodeId, within_ms: u64) {
+    restart_after(world, id, 0, within_ms);
 }
 
 /// Starts a node again after `at_least_ms` and up to `within_ms` more.
-pub fn come_back_after(world: &World, id: NodeId, at_least_ms: u64, within_ms: u64) {
+pub fn restart_after(world: &World, id: NodeId, at_least_ms: u64, within_ms: u64) {
     let world = world.clone();
     spawn(async move {
         world.clock.sleep(Duration::from_millis(at_least_ms)).await;
@@ -68,7 +68,7 @@ pub async fn heal_and_restart(world: &World) -> Result<(), String> {
         }
         for id in &down {
             if !cluster.is_on(*id) {
-                come_back(world, *id, 1);
+                restart_within(world, *id, 1);
             }
         }
         if world.clock.monotonic() > until || world.is_over() {

@@ -14,7 +14,7 @@ use odeon_protocol::messages::alter_replica_log_dirs_request::{
 };
 use odeon_tests::damage::{Backup, Damage};
 
-use super::machines::come_back;
+use super::machines::restart_within;
 use super::{DEADLINE, Fault, heal};
 use crate::clustersim::random::Choose;
 use crate::clustersim::topics::Safety;
@@ -56,7 +56,7 @@ pub async fn lose_data(world: &World) {
     }
     world.pause(1_500).await;
     move_between_directories(world, victim).await;
-    world.promised().await;
+    world.next_ack().await;
     heal(world);
     if !world.setup.has_short_wait && rng.below(10) == 0 {
         // A running node reads only its segments again. Other damage would stay hidden until a later round.
@@ -74,7 +74,7 @@ pub async fn lose_data(world: &World) {
     damage_at_random(world, victim, &backup);
     if is_worst_case {
         for id in stale {
-            come_back(world, id, 20);
+            restart_within(world, id, 20);
         }
         world.clock.sleep(Duration::from_millis(START_DELAY_MAX_MS)).await;
         return;
@@ -96,7 +96,7 @@ pub async fn lose_data(world: &World) {
 async fn back_up(world: &World, id: NodeId) -> Backup {
     if world.rng.below(4) == 0 {
         world.cluster.stop(id).await;
-        come_back(world, id, 10);
+        restart_within(world, id, 10);
     }
     world.cluster.note(|| format!("node {id} is backed up"));
     Backup::take(world.cluster.disk(id), Path::new("/")).unwrap()
@@ -116,7 +116,7 @@ async fn start_in_any_order(world: &World) {
     for id in shuffled_nodes(world) {
         if !world.cluster.is_on(id) {
             world.pause(*world.pick(&[20, 500, START_DELAY_MAX_MS]).unwrap()).await;
-            come_back(world, id, 1);
+            restart_within(world, id, 1);
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::clustersim::known::{Commit, Known};
 use crate::clustersim::{Place, World};
 
 /// How long a coordinator may take to respond.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Like [`check`], but allows an older offset from a coordinator that may have been replaced. As in Kafka, an isolated
 /// coordinator does not know of its successor.
@@ -17,9 +17,9 @@ pub fn check_now(
     key: &(String, Place),
     commit: Commit,
     found: i64,
-    is_it: bool,
+    is_current: bool,
 ) {
-    let least = match is_it {
+    let least = match is_current {
         true => commit.acknowledged,
         false => commit.acknowledged.map(|least| least.min(found)),
     };
@@ -44,7 +44,7 @@ pub async fn check_all(world: &World) -> Result<(), String> {
     for (key, commit) in commits {
         let (group, place) = &key;
         let mut client = world.cluster.client("checker");
-        let until = world.clock.monotonic() + PATIENCE;
+        let until = world.clock.monotonic() + TIMEOUT;
         let found = loop {
             let via = world.pick(&world.cluster.running_brokers()).copied();
             let coordinator = match via {

@@ -33,15 +33,15 @@ pub fn check(world: &World, id: NodeId, before: &[(PathBuf, Vec<u8>)]) {
         return;
     }
     let disk = replayed(world, id);
-    for (folder, bytes) in before {
-        let there = on_disk(&disk, folder);
+    for (directory, bytes) in before {
+        let there = on_disk(&disk, directory);
         // The files may begin with records that are deleted.
         if !(0..=there.len()).any(|at| there[at..].starts_with(bytes)) {
             let same = there.iter().zip(bytes).take_while(|(a, b)| a == b).count();
             let what = format!(
                 "node {id} had {} bytes of {} on its disk, and {same} are there",
                 bytes.len(),
-                folder.display()
+                directory.display()
             );
             world.known().wrong(what);
         }
@@ -79,8 +79,8 @@ fn replayed(world: &World, id: NodeId) -> SimDisk {
 }
 
 /// The concatenated segments of a partition.
-fn on_disk(disk: &SimDisk, folder: &Path) -> Vec<u8> {
-    let mut names: Vec<String> = match disk.read_dir(folder) {
+fn on_disk(disk: &SimDisk, directory: &Path) -> Vec<u8> {
+    let mut names: Vec<String> = match disk.read_dir(directory) {
         Ok(entries) => entries.into_iter().map(|entry| entry.name).collect(),
         Err(_) => return Vec::new(),
     };
@@ -88,7 +88,7 @@ fn on_disk(disk: &SimDisk, folder: &Path) -> Vec<u8> {
     names.sort_unstable();
     let mut all = Vec::new();
     for name in names {
-        let file = disk.open(&folder.join(name), OpenMode::Read);
+        let file = disk.open(&directory.join(name), OpenMode::Read);
         let file = file.expect("a file that is listed");
         let from = all.len();
         all.resize(from + file.len().unwrap_or(0) as usize, 0);

@@ -11,7 +11,7 @@ use crate::clustersim::known::Known;
 use crate::clustersim::load::{GROUPS, MEMBERS};
 
 /// How long a group may take to assign all partitions.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Records a member's assignment in a generation or epoch. `owns` has the indexes of its partitions.
 pub fn owned(known: &mut Known, group: &'static str, (epoch, member): (i32, &str), owns: &[usize]) {
@@ -39,13 +39,13 @@ pub fn works_on(known: &mut Known, member: &str, places: &BTreeMap<usize, Durati
 
 /// Waits until each group's members are in the same generation or epoch, and each partition has one owner.
 pub async fn check(world: &World) -> Result<(), String> {
-    let until = world.clock.monotonic() + PATIENCE;
+    let until = world.clock.monotonic() + TIMEOUT;
     let partitions = world.group_places().len();
     loop {
         let members = {
             let known = world.known();
             let mut groups = GROUPS.iter();
-            if groups.all(|group| is_shared_out(&known, group, partitions)) {
+            if groups.all(|group| is_fully_assigned(&known, group, partitions)) {
                 return Ok(());
             }
             known.members.clone()
@@ -57,7 +57,7 @@ pub async fn check(world: &World) -> Result<(), String> {
     }
 }
 
-fn is_shared_out(known: &Known, group: &str, partitions: usize) -> bool {
+fn is_fully_assigned(known: &Known, group: &str, partitions: usize) -> bool {
     let members = known.members.iter().filter(|((of, _), _)| *of == group);
     let members: Vec<&(i32, Vec<usize>)> = members.map(|(_, member)| member).collect();
     let epochs: BTreeSet<i32> = members.iter().map(|(epoch, _)| *epoch).collect();

@@ -13,7 +13,7 @@ use crate::clustersim::topics::PAGE_CACHE;
 use crate::clustersim::{Place, World};
 
 /// How long a replica may appear to lack records, because the nodes are sampled one after another.
-const BLINK: Duration = Duration::from_millis(50);
+const TOLERANCE: Duration = Duration::from_millis(50);
 
 /// The offset that an ISR member has not reached, and since when.
 pub type Lacking = BTreeMap<(Place, NodeId), (i64, Duration)>;
@@ -44,7 +44,7 @@ pub fn check(world: &World, seen: &mut Seen) {
             if flushed >= end.min(last + 1) {
                 continue;
             }
-            if now.saturating_sub(since) >= BLINK {
+            if now.saturating_sub(since) >= TOLERANCE {
                 world.known().wrong(format!(
                     "{place:?}: node {id} is in sync and has {flushed} records on its disk, {end} are \
                      acknowledged"

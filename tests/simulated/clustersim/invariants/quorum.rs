@@ -23,10 +23,10 @@ pub struct Role {
 pub fn check(known: &mut Known, seen: &mut Seen, role: Role, now: Duration, lease: Duration) {
     let (newest, since) = seen.ready;
     let Role { id, term, applied, .. } = role;
-    let others = seen.applied.max(known.decided);
+    let others = seen.applied.max(known.acknowledged_index);
     if role.is_ready && term > newest {
         seen.ready = (term, now);
-        known.closely_until = now;
+        known.fast_checks_until = now;
         if applied < others {
             known.wrong(format!(
                 "node {id} is ready in term {term} at {applied}, others are at {others}"

@@ -11,8 +11,8 @@ use odeon_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use odeon_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use odeon_tests::ClusterClient;
 
-use super::members::{Farewell, commit_own, farewell};
-use super::{ANSWER, OFFSETS_PARTITIONS, OFFSETS_TOPIC, Place, World, any_node};
+use super::members::{Departure, commit_own, departure};
+use super::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, Place, REQUEST_TIMEOUT, World, any_node};
 use crate::clustersim::invariants::groups;
 
 /// The group of all members.
@@ -34,14 +34,14 @@ struct Member {
 }
 
 /// Runs one member after another, each with a new id.
-pub(super) async fn take_part(world: World, number: usize) {
+pub(super) async fn run_member(world: World, number: usize) {
     let name = format!("ship-{number}");
     world.known().progresses(&name);
-    let mut client = world.cluster.client(&name).answers_within(ANSWER);
-    let mut lives = 0;
+    let mut client = world.cluster.client(&name).answers_within(REQUEST_TIMEOUT);
+    let mut incarnations = 0;
     while !world.is_over() {
-        lives += 1;
-        let mut member = Member { id: format!("{name}.{lives}"), ..Member::default() };
+        incarnations += 1;
+        let mut member = Member { id: format!("{name}.{incarnations}"), ..Member::default() };
         while !world.is_over() {
             world.pause(1_200).await;
             let Some(coordinator) = member.beat(&world, &mut client).await else {
@@ -56,8 +56,8 @@ pub(super) async fn take_part(world: World, number: usize) {
             }
             let named = (GROUP, (member.id.as_str(), member.epoch));
             commit_own(&world, &mut client, coordinator, named, &owns).await;
-            if let Some(farewell) = farewell(&world) {
-                if farewell == Farewell::Leaves {
+            if let Some(departure) = departure(&world) {
+                if departure == Departure::Leaves {
                     let request = member.request(LEAVING);
                     let _ = client.call(coordinator, 1, &request).await;
                 }
@@ -79,13 +79,13 @@ impl Member {
         let home = coordinator_for(GROUP, OFFSETS_PARTITIONS);
         let home: Place = (OFFSETS_TOPIC.to_owned(), home);
         let epoch = world.leads(coordinator, &home);
-        let answer = client.call(coordinator, 1, &request).await.ok()?;
+        let response = client.call(coordinator, 1, &request).await.ok()?;
         // An isolated coordinator does not know of its successor.
-        let is_it = epoch.is_some() && world.leads(coordinator, &home) == epoch;
-        super::limits::check_admitted(world, GROUP, answer.error_code);
-        match ErrorCode::from_code(answer.error_code) {
+        let is_current = epoch.is_some() && world.leads(coordinator, &home) == epoch;
+        super::limits::check_admitted(world, GROUP, response.error_code);
+        match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
-                self.follow(world, &topics, answer, is_it);
+                self.follow(world, &topics, response, is_current);
                 Some(coordinator)
             }
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => {
@@ -132,26 +132,26 @@ impl Member {
         &mut self,
         world: &World,
         topics: &[(TopicId, Place)],
-        answer: ConsumerGroupHeartbeatResponse,
-        is_it: bool,
+        response: ConsumerGroupHeartbeatResponse,
+        is_current: bool,
     ) {
         let now = world.clock.monotonic();
-        let told = answer.assignment.unwrap_or_default().topic_partitions;
-        let is_told = |(id, (_, partition)): &(TopicId, Place)| {
-            let mut told = told.iter().filter(|topic| topic.topic_id == *id);
-            told.any(|topic| topic.partitions.contains(partition))
+        let assigned = response.assignment.unwrap_or_default().topic_partitions;
+        let is_assigned = |(id, (_, partition)): &(TopicId, Place)| {
+            let mut assigned = assigned.iter().filter(|topic| topic.topic_id == *id);
+            assigned.any(|topic| topic.partitions.contains(partition))
         };
-        let owns = topics.iter().enumerate().filter(|(_, topic)| is_told(topic));
+        let owns = topics.iter().enumerate().filter(|(_, topic)| is_assigned(topic));
         let owns: Vec<usize> = owns.map(|(place, _)| place).collect();
         let mut known = world.known();
-        if is_it {
+        if is_current {
             groups::works_on(&mut known, &self.id, &self.works_on);
             for place in &owns {
                 known.given.insert(*place, (self.id.clone(), now));
             }
         }
         known.counts.joined += u64::from(self.epoch == JOINING);
-        self.epoch = answer.member_epoch;
+        self.epoch = response.member_epoch;
         groups::owned(&mut known, GROUP, (self.epoch, self.id.as_str()), &owns);
         let since = |place: &usize| *self.works_on.get(place).unwrap_or(&now);
         self.works_on = owns.iter().map(|place| (*place, since(place))).collect();

@@ -7,7 +7,7 @@ use odeon_model::{ErrorCode, NodeId};
 use odeon_tests::ClusterClient;
 use odeon_tests::requests::{heartbeat_request, join_request, leave_request, sync_request};
 
-use super::{ANSWER, OFFSETS_PARTITIONS, OFFSETS_TOPIC, Place, World, any_node};
+use super::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, Place, REQUEST_TIMEOUT, World, any_node};
 use crate::clustersim::invariants;
 
 /// The group of all members.
@@ -23,26 +23,26 @@ struct Membership {
 
 /// How a member departs from its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Farewell {
+pub(super) enum Departure {
     Leaves,
     Dies,
 }
 
 /// Decides at random whether a member departs now. None does after the cluster has healed.
-pub(super) fn farewell(world: &World) -> Option<Farewell> {
-    let farewell = match world.rng.below(30) {
-        0 => Some(Farewell::Leaves),
-        1 => Some(Farewell::Dies),
+pub(super) fn departure(world: &World) -> Option<Departure> {
+    let departure = match world.rng.below(30) {
+        0 => Some(Departure::Leaves),
+        1 => Some(Departure::Dies),
         _ => None,
     };
-    farewell.filter(|_| !world.known().is_healed)
+    departure.filter(|_| !world.known().is_healed)
 }
 
 /// Runs a member, which rejoins after each departure.
-pub(super) async fn take_part(world: World, number: usize) {
+pub(super) async fn run_member(world: World, number: usize) {
     let name = format!("member-{number}");
     world.known().progresses(&name);
-    let mut client = world.cluster.client(&name).answers_within(ANSWER * 3);
+    let mut client = world.cluster.client(&name).answers_within(REQUEST_TIMEOUT * 3);
     let mut id = String::new();
     while !world.is_over() {
         world.pause(500).await;
@@ -62,8 +62,8 @@ pub(super) async fn take_part(world: World, number: usize) {
                 break;
             }
             world.known().progresses(&name);
-            if let Some(farewell) = farewell(&world) {
-                if farewell == Farewell::Leaves {
+            if let Some(departure) = departure(&world) {
+                if departure == Departure::Leaves {
                     leave(&mut client, &membership, &id).await;
                 }
                 id.clear();
@@ -160,7 +160,7 @@ pub(super) async fn commit_own(
     }
     let home = coordinator_for(group, OFFSETS_PARTITIONS);
     let home: Place = (OFFSETS_TOPIC.to_owned(), home);
-    world.promise(coordinator, &home);
+    world.announce_ack(coordinator, &home);
     let mut known = world.known();
     known.counts.commits += 1;
     let commit = known.commits.entry(key).or_default();

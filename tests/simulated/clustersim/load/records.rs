@@ -9,7 +9,7 @@ use odeon_tests::ClusterClient;
 use odeon_tests::cluster::ops::Trouble;
 use odeon_tests::records::{headers, is_intact};
 
-use super::{ANSWER, any_node};
+use super::{REQUEST_TIMEOUT, any_node};
 use crate::clustersim::known::Term;
 use crate::clustersim::random::Choose;
 use crate::clustersim::topics::EXPIRY;
@@ -70,7 +70,7 @@ impl Session {
         Self {
             world: world.clone(),
             place,
-            client: client.answers_within(ANSWER),
+            client: client.answers_within(REQUEST_TIMEOUT),
             leader: None,
             history: None,
         }
@@ -155,7 +155,7 @@ impl Session {
                 Ok(base) => {
                     (self.leader, self.history) = (Some(leader), history);
                     for (offset, entry) in (base..).zip(entries).filter(|_| history.is_some()) {
-                        known.lies_at(&place, offset, entry, "acknowledged as");
+                        known.observe_record(&place, offset, entry, "acknowledged as");
                         known.acknowledged.entry(place.clone()).or_default().insert(offset);
                         known
                             .timestamps_ms
@@ -166,7 +166,7 @@ impl Session {
                     }
                     known.written_at.insert(place.clone(), world.clock.monotonic());
                     known.write_errors.remove(&place);
-                    world.promise(leader, &place);
+                    world.announce_ack(leader, &place);
                     return true;
                 }
                 Err(Trouble::Code(
@@ -220,7 +220,7 @@ impl Session {
             if *offset != expected && !has_gaps {
                 known.wrong(format!("{place:?}: a fetch skips from {expected} to {offset}"));
             }
-            known.lies_at(place, *offset, entry, "read as");
+            known.observe_record(place, *offset, entry, "read as");
             known.counts.read += 1;
         }
         // Compaction leaves batches without records.

@@ -94,7 +94,7 @@ fn confirm(world: &World, job: Job, outcome: Outcome) {
     if let Some((leader, _)) =
         world.cluster.leader_of(TOPIC, job.0).filter(|(leader, _)| *leader >= 0)
     {
-        world.promise(leader, &(TOPIC.to_owned(), job.0));
+        world.announce_ack(leader, &(TOPIC.to_owned(), job.0));
     }
     let mut known = world.known();
     known.counts.commits += 1;

@@ -109,9 +109,9 @@ fn a_leader_that_lost_its_log_ends_the_tiered_transactions_as_they_ended_before(
         // A checkpoint makes the loss detectable, and the coordinator completes the transactions meanwhile.
         world.sleep(3_500).await;
         for id in world.cluster.ids() {
-            let folder = world.log(id).unwrap().folder();
+            let directory = world.log(id).unwrap().folder();
             world.cluster.kill(id);
-            world.cluster.disk(id).remove_dir_all(&folder).unwrap();
+            world.cluster.disk(id).remove_dir_all(&directory).unwrap();
         }
         let boots = Vec::from_iter(world.cluster.ids().map(|id| world.cluster.restart(id)));
         futures_util::future::join_all(boots).await;

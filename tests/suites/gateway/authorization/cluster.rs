@@ -67,8 +67,8 @@ async fn acls(t: &mut Table) {
     use crate::gateway::samples::acls::{create, delete, describe};
     let (failed, alter) = (ClusterAuthorizationFailed, [(Alter, On::Cluster)]);
     let codes = |a: &m::DescribeAclsResponse| vec![a.error_code];
-    let asked = [(Describe, On::Cluster)];
-    t.row((3, READS), |n| describe(n.topic), codes, failed, &asked).await;
+    let checked = [(Describe, On::Cluster)];
+    t.row((3, READS), |n| describe(n.topic), codes, failed, &checked).await;
     let codes = |a: &m::CreateAclsResponse| vec![a.results[0].error_code];
     t.row((3, CHANGES), |n| create(n.topic), codes, failed, &alter).await;
     let codes = |a: &m::DeleteAclsResponse| vec![a.filter_results[0].error_code];

@@ -11,12 +11,12 @@ pub(super) async fn rows(t: &mut Table) {
     let failed = GroupAuthorizationFailed;
     let make = |n: Names| join_consumers(n.group, "member", n.topic);
     let codes = |a: &m::ConsumerGroupHeartbeatResponse| vec![a.error_code];
-    let asked = [(Read, On::Group), (Describe, On::Topic)];
-    t.row((0, true), make, codes, failed, &asked).await;
+    let checked = [(Read, On::Group), (Describe, On::Topic)];
+    t.row((0, true), make, codes, failed, &checked).await;
 
     let make = |n: Names| streams::join(n.group, "member", vec![streams::reading(n.topic)]);
     let codes = |a: &m::StreamsGroupHeartbeatResponse| vec![a.error_code];
-    t.row((0, true), make, codes, failed, &asked).await;
+    t.row((0, true), make, codes, failed, &checked).await;
 
     let make = |n: Names| streams::describe(n.group);
     let codes = |a: &m::StreamsGroupDescribeResponse| vec![a.groups[0].error_code];
@@ -27,18 +27,18 @@ pub(super) async fn rows(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::ConsumerGroupDescribeResponse| vec![a.groups[0].error_code];
-    let asked = [(Describe, On::Group)];
-    t.row((1, false), make, codes, failed, &asked).await;
+    let checked = [(Describe, On::Group)];
+    t.row((1, false), make, codes, failed, &checked).await;
 }
 
 pub(super) async fn share_record_rows(t: &mut Table) {
     let id = t.node.node.handle().image.get().topic(TOPIC).unwrap().id;
-    let (failed, asked) = (GroupAuthorizationFailed, [(Read, On::Group), (Read, On::Topic)]);
+    let (failed, checked) = (GroupAuthorizationFailed, [(Read, On::Group), (Read, On::Topic)]);
     let make = |n: Names| share_records::fetch(n.group, "member", id);
     let codes = |a: &m::ShareFetchResponse| vec![a.error_code];
-    t.row((2, false), make, codes, failed, &asked).await;
+    t.row((2, false), make, codes, failed, &checked).await;
 
     let make = |n: Names| share_records::acknowledge(n.group, "member", id, (0, 0), &[1]);
     let codes = |a: &m::ShareAcknowledgeResponse| vec![a.error_code];
-    t.row((2, false), make, codes, failed, &asked).await;
+    t.row((2, false), make, codes, failed, &checked).await;
 }

@@ -36,8 +36,8 @@ fn list_offsets(topic: &str) -> m::ListOffsetsRequest {
 }
 
 pub(super) async fn end_offset(table: &mut Table) -> i64 {
-    let answer = table.connection.call(7, &list_offsets(TOPIC)).await;
-    answer.topics[0].partitions[0].offset
+    let response = table.connection.call(7, &list_offsets(TOPIC)).await;
+    response.topics[0].partitions[0].offset
 }
 
 pub(super) async fn data(t: &mut Table) {
@@ -89,8 +89,8 @@ pub(super) async fn data(t: &mut Table) {
 
     let make = |_: Names| m::InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let codes = |a: &m::InitProducerIdResponse| vec![a.error_code];
-    let asked = [(IdempotentWrite, On::Cluster)];
-    t.row((4, READS), make, codes, ClusterAuthorizationFailed, &asked).await;
+    let checked = [(IdempotentWrite, On::Cluster)];
+    t.row((4, READS), make, codes, ClusterAuthorizationFailed, &checked).await;
 
     let make = |n: Names| m::OffsetForLeaderEpochRequest {
         replica_id: -1,
@@ -129,8 +129,8 @@ pub(super) async fn groups(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::OffsetCommitResponse| vec![a.topics[0].partitions[0].error_code];
-    let asked = [(Read, On::Group), (Read, On::Topic)];
-    t.row((9, CHANGES), make, codes, failed, &asked).await;
+    let checked = [(Read, On::Group), (Read, On::Topic)];
+    t.row((9, CHANGES), make, codes, failed, &checked).await;
 
     let make = |n: Names| m::OffsetFetchRequest {
         groups: vec![offset_fetch_request::OffsetFetchRequestGroup {
@@ -196,8 +196,8 @@ pub(super) async fn groups(t: &mut Table) {
         }],
     };
     let codes = |a: &m::OffsetDeleteResponse| vec![a.error_code];
-    let asked = [(Delete, On::Group), (Read, On::Topic)];
-    t.row((0, CHANGES), make, codes, failed, &asked).await;
+    let checked = [(Delete, On::Group), (Read, On::Topic)];
+    t.row((0, CHANGES), make, codes, failed, &checked).await;
 }
 
 pub(super) async fn admin(t: &mut Table) {
@@ -248,8 +248,8 @@ pub(super) async fn admin(t: &mut Table) {
     let codes =
         |a: &m::DescribeTopicPartitionsResponse| a.topics.iter().map(|t| t.error_code).collect();
     // The response includes an existing topic's authorized operations. A missing topic avoids those checks.
-    let asked = [(Describe, On::Topic)];
-    t.row((0, CHANGES), make, codes, TopicAuthorizationFailed, &asked).await;
+    let checked = [(Describe, On::Topic)];
+    t.row((0, CHANGES), make, codes, TopicAuthorizationFailed, &checked).await;
 }
 
 async fn configs(t: &mut Table, kind: i8, failed: ErrorCode, on: On) {
@@ -307,6 +307,6 @@ pub(super) async fn creation(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::CreateTopicsResponse| vec![a.topics[0].error_code];
-    let asked = [(Create, On::Cluster), (DescribeConfigs, On::Topic)];
-    t.row((7, CHANGES), make, codes, TopicAuthorizationFailed, &asked).await;
+    let checked = [(Create, On::Cluster), (DescribeConfigs, On::Topic)];
+    t.row((7, CHANGES), make, codes, TopicAuthorizationFailed, &checked).await;
 }

@@ -53,13 +53,13 @@ pub(super) async fn rows(t: &mut Table) {
         let topic = &a.results_by_topic_v3_and_below[0];
         vec![topic.results_by_partition[0].partition_error_code]
     };
-    let asked = [(Write, On::Transaction), (Write, On::Topic)];
-    t.row((3, CHANGES), make, codes, failed, &asked).await;
+    let checked = [(Write, On::Transaction), (Write, On::Topic)];
+    t.row((3, CHANGES), make, codes, failed, &checked).await;
     let make = |_: Names| m::AddPartitionsToTxnRequest::default();
     let codes = |a: &m::AddPartitionsToTxnResponse| vec![a.error_code];
     let cluster = [(ClusterAction, On::Cluster)];
-    let refused = ClusterAuthorizationFailed;
-    t.row((5, READS), make, codes, refused, &cluster).await;
+    let rejected = ClusterAuthorizationFailed;
+    t.row((5, READS), make, codes, rejected, &cluster).await;
 
     let make = |n: Names| m::AddOffsetsToTxnRequest {
         transactional_id: n.group.to_owned(),
@@ -67,8 +67,8 @@ pub(super) async fn rows(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::AddOffsetsToTxnResponse| vec![a.error_code];
-    let asked = [(Write, On::Transaction), (Read, On::Group)];
-    t.row((3, CHANGES), make, codes, failed, &asked).await;
+    let checked = [(Write, On::Transaction), (Read, On::Group)];
+    t.row((3, CHANGES), make, codes, failed, &checked).await;
 
     let make =
         |n: Names| m::EndTxnRequest { transactional_id: n.group.to_owned(), ..Default::default() };
@@ -89,7 +89,7 @@ pub(super) async fn rows(t: &mut Table) {
     let codes =
         |a: &m::WriteTxnMarkersResponse| vec![a.markers[0].topics[0].partitions[0].error_code];
     let alter = [(Alter, On::Cluster)];
-    t.row((1, CHANGES), make, codes, refused, &alter).await;
+    t.row((1, CHANGES), make, codes, rejected, &alter).await;
 
     let make = |n: Names| m::TxnOffsetCommitRequest {
         transactional_id: n.group.to_owned(),
@@ -102,8 +102,8 @@ pub(super) async fn rows(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::TxnOffsetCommitResponse| vec![a.topics[0].partitions[0].error_code];
-    let asked = [(Write, On::Transaction), (Read, On::Group), (Read, On::Topic)];
-    t.row((3, CHANGES), make, codes, failed, &asked).await;
+    let checked = [(Write, On::Transaction), (Read, On::Group), (Read, On::Topic)];
+    t.row((3, CHANGES), make, codes, failed, &checked).await;
 
     let make = |n: Names| m::DescribeTransactionsRequest {
         transactional_ids: vec![n.group.to_owned()],

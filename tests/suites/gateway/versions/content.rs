@@ -34,31 +34,31 @@ async fn records_round_trip_in_every_version() {
             request.topic_data[0].name.clear();
             request.topic_data[0].topic_id = world.topic_id;
         }
-        let answer = c.call(version, &request).await;
-        let partition = &answer.responses[0].partition_responses[0];
+        let response = c.call(version, &request).await;
+        let partition = &response.responses[0].partition_responses[0];
         assert_eq!((partition.error_code, partition.base_offset), (0, i64::from(version - 3)));
         assert_eq!(partition.log_append_time_ms, -1);
         if version >= 13 {
-            assert_eq!(answer.responses[0].topic_id, world.topic_id);
+            assert_eq!(response.responses[0].topic_id, world.topic_id);
         } else {
-            assert_eq!(answer.responses[0].name, TOPIC);
+            assert_eq!(response.responses[0].name, TOPIC);
         }
     }
     let values: Vec<String> = ["a", "b", "c"].repeat(3).into_iter().map(str::to_owned).collect();
     for version in versions::<m::FetchRequest>() {
-        let answer = c.call(version, &samples::fetch(&world, version)).await;
-        let data = &answer.responses[0].partitions[0];
+        let response = c.call(version, &samples::fetch(&world, version)).await;
+        let data = &response.responses[0].partitions[0];
         assert_eq!((data.error_code, data.high_watermark, data.last_stable_offset), (0, 9, 9));
         let found = read(&data.records.clone().unwrap());
         let found: Vec<String> = found.into_iter().map(|(_, _, value)| value).collect();
         assert_eq!(found, values, "v{version}");
-        assert_eq!(answer.session_id != 0, version >= 7, "v{version}");
+        assert_eq!(response.session_id != 0, version >= 7, "v{version}");
     }
     let mut twice = samples::list_offsets(7, -1);
     let again = twice.topics[0].partitions[0].clone();
     twice.topics[0].partitions.push(again);
-    let answer = c.call(7, &twice).await.topics.remove(0).partitions;
-    let codes: Vec<_> = answer.iter().map(|p| ErrorCode::from_code(p.error_code)).collect();
+    let response = c.call(7, &twice).await.topics.remove(0).partitions;
+    let codes: Vec<_> = response.iter().map(|p| ErrorCode::from_code(p.error_code)).collect();
     assert_eq!(codes, [ErrorCode::InvalidRequest], "asked twice, answered once");
     for version in versions::<m::ListOffsetsRequest>() {
         let mut found = Vec::new();
@@ -66,8 +66,8 @@ async fn records_round_trip_in_every_version() {
             if timestamp == -3 && version < 7 {
                 continue;
             }
-            let answer = c.call(version, &samples::list_offsets(version, timestamp)).await;
-            let partition = &answer.topics[0].partitions[0];
+            let response = c.call(version, &samples::list_offsets(version, timestamp)).await;
+            let partition = &response.topics[0].partitions[0];
             assert_eq!(partition.error_code, 0, "v{version} {timestamp}");
             let epoch = if version >= 4 && partition.offset >= 0 { 0 } else { -1 };
             assert_eq!(partition.leader_epoch, epoch, "v{version} {timestamp}");
@@ -94,18 +94,18 @@ async fn records_round_trip_in_every_version() {
 async fn metadata_describes_the_cluster_in_every_version() {
     let (node, world, mut c) = start().await;
     for version in versions::<m::MetadataRequest>() {
-        let answer = c.call(version, &samples::metadata(version)).await;
-        let broker = &answer.brokers[0];
-        assert_eq!(answer.brokers.len(), 1);
+        let response = c.call(version, &samples::metadata(version)).await;
+        let broker = &response.brokers[0];
+        assert_eq!(response.brokers.len(), 1);
         assert_eq!((broker.node_id, broker.port), (1, i32::from(node.address().port())));
-        assert_eq!(answer.cluster_id.is_some(), version >= 2);
-        assert_eq!(answer.controller_id, if version >= 1 { 1 } else { -1 });
-        let topic = &answer.topics[0];
+        assert_eq!(response.cluster_id.is_some(), version >= 2);
+        assert_eq!(response.controller_id, if version >= 1 { 1 } else { -1 });
+        let topic = &response.topics[0];
         assert_eq!((topic.error_code, topic.name.as_deref()), (0, Some(TOPIC)));
         assert_eq!(topic.topic_id == world.topic_id, version >= 10);
         assert_eq!(topic.topic_authorized_operations != i32::MIN, version >= 8);
-        let cluster_told = answer.cluster_authorized_operations != i32::MIN;
-        assert_eq!(cluster_told, (8..=10).contains(&version));
+        let has_cluster_operations = response.cluster_authorized_operations != i32::MIN;
+        assert_eq!(has_cluster_operations, (8..=10).contains(&version));
         assert_eq!(topic.partitions.len(), 2);
         for partition in &topic.partitions {
             assert_eq!((partition.leader_id, partition.error_code), (1, 0));
@@ -117,12 +117,12 @@ async fn metadata_describes_the_cluster_in_every_version() {
         assert_eq!(all > 0, version == 0, "an empty list means all in version 0 only");
     }
     // A missing topic is created only if the request allows it, and then gets a leader.
-    let mut wanted = samples::metadata(12);
-    wanted.topics.as_mut().unwrap()[0].name = Some("made-on-the-way".to_owned());
-    let refused = c.call(12, &wanted).await.topics[0].error_code;
-    assert_eq!(ErrorCode::from_code(refused), ErrorCode::UnknownTopicOrPartition);
-    wanted.allow_auto_topic_creation = true;
-    c.call(12, &wanted).await;
+    let mut missing = samples::metadata(12);
+    missing.topics.as_mut().unwrap()[0].name = Some("made-on-the-way".to_owned());
+    let rejected = c.call(12, &missing).await.topics[0].error_code;
+    assert_eq!(ErrorCode::from_code(rejected), ErrorCode::UnknownTopicOrPartition);
+    missing.allow_auto_topic_creation = true;
+    c.call(12, &missing).await;
     until_led(&mut c, "made-on-the-way").await;
     node.stop().await;
 }
@@ -138,8 +138,8 @@ async fn committed_offsets_round_trip_in_every_version() {
         let mut absent = partitions[0].clone();
         absent.partition_index = 77;
         partitions.insert(0, absent);
-        let answer = c.call(version, &request).await;
-        let codes: Vec<ErrorCode> = answer.topics[0]
+        let response = c.call(version, &request).await;
+        let codes: Vec<ErrorCode> = response.topics[0]
             .partitions
             .iter()
             .map(|partition| ErrorCode::from_code(partition.error_code))
@@ -164,9 +164,9 @@ async fn committed_offsets_round_trip_in_every_version() {
 
 /// Offset, epoch and metadata of partition 0; partition 1 has none.
 async fn committed(c: &mut RawConnection, world: &World, version: i16) -> (i64, i32, String) {
-    let answer = c.call(version, &samples::offset_fetch(world, version)).await;
+    let response = c.call(version, &samples::offset_fetch(world, version)).await;
     if version >= 8 {
-        let group = &answer.groups[0];
+        let group = &response.groups[0];
         assert_eq!((group.error_code, group.group_id.as_str()), (0, GROUP));
         let partitions = &group.topics[0].partitions;
         assert_eq!((partitions[1].committed_offset, partitions[1].error_code), (-1, 0));
@@ -174,7 +174,7 @@ async fn committed(c: &mut RawConnection, world: &World, version: i16) -> (i64, 
         let note = found.metadata.clone().unwrap_or_default();
         return (found.committed_offset, found.committed_leader_epoch, note);
     }
-    let partitions = &answer.topics[0].partitions;
+    let partitions = &response.topics[0].partitions;
     assert_eq!((partitions[1].committed_offset, partitions[1].error_code), (-1, 0));
     let found = &partitions[0];
     let note = found.metadata.clone().unwrap_or_default();
@@ -226,14 +226,14 @@ async fn a_member_joins_syncs_and_leaves_in_every_version() {
 async fn described(c: &mut RawConnection, version: i16, group: &str) {
     let groups = vec![group.to_owned(), "nobody-knows".to_owned()];
     let request = m::DescribeGroupsRequest { groups, ..Default::default() };
-    let answer = c.call(version, &request).await;
-    let known = &answer.groups[0];
+    let response = c.call(version, &request).await;
+    let known = &response.groups[0];
     assert_eq!((known.error_code, known.group_state.as_str()), (0, "Stable"));
     assert_eq!((known.protocol_type.as_str(), known.protocol_data.as_str()), ("consumer", "range"));
     assert_eq!(known.members[0].client_id, odeon_tests::raw::CLIENT_ID);
     assert_eq!(known.members[0].client_host, "/127.0.0.1");
     assert_eq!(&*known.members[0].member_assignment, b"assignment");
-    let unknown = &answer.groups[1];
+    let unknown = &response.groups[1];
     assert_eq!(unknown.group_state, "Dead");
     let code = ErrorCode::from_code(unknown.error_code);
     assert_eq!(code == ErrorCode::GroupIdNotFound, version >= 6, "{code:?}");

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use odeon_client::{
-    Acks as Word, Client, ConsumedRecord, ConsumerConfig, Delivery, OffsetSpec, ProducerConfig,
-    Record,
+    Acks as RequiredAcks, Client, ConsumedRecord, ConsumerConfig, Delivery, OffsetSpec,
+    ProducerConfig, Record,
 };
 use odeon_model::TopicPartition;
 use tokio::runtime::Runtime;
@@ -87,18 +87,18 @@ impl super::Producer for Producer {
     }
 
     fn poll(&mut self, limit: Duration) {
-        if self.hear() == 0
+        if self.collect_results() == 0
             && !limit.is_zero()
             && let Some((first, _)) = self.waiting.front_mut()
         {
             let _ = RUNTIME.block_on(async { timeout(limit, first.wait()).await });
-            self.hear();
+            self.collect_results();
         }
     }
 
     fn flush(&mut self, limit: Duration) -> Result<()> {
         RUNTIME.block_on(async { timeout(limit, self.producer.flush()).await })?;
-        self.hear();
+        self.collect_results();
         Ok(())
     }
 
@@ -109,7 +109,7 @@ impl super::Producer for Producer {
 
 impl Producer {
     /// Counts and removes the completed records at the front of the queue. Returns their number.
-    fn hear(&mut self) -> usize {
+    fn collect_results(&mut self) -> usize {
         let before = self.waiting.len();
         while let Some((first, due)) = self.waiting.front()
             && let Some(written) = first.now()
@@ -137,8 +137,8 @@ fn set(config: &mut ProducerConfig, key: &str, value: &str) -> Result<()> {
     match key {
         "acks" => {
             config.acks = match value {
-                "all" => Word::All,
-                "1" => Word::Leader,
+                "all" => RequiredAcks::All,
+                "1" => RequiredAcks::Leader,
                 _ => return Err(format!("acks={value}").into()),
             }
         }

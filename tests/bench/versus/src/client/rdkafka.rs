@@ -60,7 +60,7 @@ impl super::Producer for Producer {
         let micros = stamp.map_or(0, |at| at.duration_since(began).as_micros().max(1));
         let opaque = usize::try_from(micros)? as *mut c_void;
         // SAFETY: the payload is copied (MSG_F_COPY), and never written to.
-        let refused = unsafe {
+        let rejected = unsafe {
             rd::rd_kafka_produce(
                 self.topic,
                 partition.unwrap_or(-1),
@@ -72,7 +72,7 @@ impl super::Producer for Producer {
                 opaque,
             )
         } != 0;
-        if !refused {
+        if !rejected {
             return Ok(true);
         }
         // SAFETY: reads the calling thread's last error.
@@ -161,10 +161,10 @@ impl super::Consumer for Consumer {
         };
         for partition in 0..partitions {
             // SAFETY: topic and queue are valid and live as long as the handle.
-            let refused = unsafe {
+            let rejected = unsafe {
                 rd::rd_kafka_consume_start_queue(topic, partition, i64::from(offset), queue)
             };
-            if refused != 0 {
+            if rejected != 0 {
                 return Err(format!("partition {partition} cannot be read").into());
             }
         }

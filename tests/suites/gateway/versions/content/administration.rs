@@ -97,8 +97,8 @@ async fn partition_counts_only_grow_and_records_are_deleted_by_offset() {
         };
         let topics = vec![topic];
         let request = m::DeleteRecordsRequest { topics, timeout_ms: 5_000, ..Default::default() };
-        let answer = c.call(version, &request).await;
-        let partition = &answer.topics[0].partitions[0];
+        let response = c.call(version, &request).await;
+        let partition = &response.topics[0].partitions[0];
         let start = if offset < 0 { 9 } else { offset };
         assert_eq!((partition.error_code, partition.low_watermark), (0, start), "v{version}");
         let earliest = c.call(7, &samples::list_offsets(7, -2)).await;
@@ -118,8 +118,8 @@ async fn a_topic_with_too_many_partitions_is_rejected() {
             CreatableTopic { name, num_partitions, replication_factor, ..Default::default() };
         let topics = vec![topic];
         let request = m::CreateTopicsRequest { topics, timeout_ms: 5_000, ..Default::default() };
-        let answer = c.call(7, &request).await.topics.remove(0);
-        assert_ne!(answer.error_code, 0, "{num_partitions} x {replication_factor}");
+        let response = c.call(7, &request).await.topics.remove(0);
+        assert_ne!(response.error_code, 0, "{num_partitions} x {replication_factor}");
     }
     let topic = CreatePartitionsTopic {
         name: TOPIC.to_owned(),
@@ -150,8 +150,8 @@ async fn settings_are_described_with_defaults_and_sources_in_every_version() {
             include_documentation: version >= 3,
             ..Default::default()
         };
-        let answer = c.call(version, &request).await;
-        let topic = &answer.results[0];
+        let response = c.call(version, &request).await;
+        let topic = &response.results[0];
         assert!(topic.configs.len() > 25, "{}", topic.configs.len());
         let find = |name: &str| topic.configs.iter().find(|config| config.name == name).unwrap();
         let retention = find("retention.ms");
@@ -162,7 +162,7 @@ async fn settings_are_described_with_defaults_and_sources_in_every_version() {
         assert_eq!(documented, version >= 3);
         let policy = find("cleanup.policy");
         assert_eq!((policy.value.as_deref(), policy.config_source), (Some("delete"), 5));
-        let broker = &answer.results[1];
+        let broker = &response.results[1];
         assert_eq!(broker.error_code, 0);
         assert!(broker.configs.len() > 50, "{}", broker.configs.len());
     }
@@ -173,27 +173,30 @@ async fn settings_are_described_with_defaults_and_sources_in_every_version() {
 async fn the_cluster_describes_itself_in_every_version() {
     let (node, _, mut c) = start().await;
     for version in versions::<m::DescribeClusterRequest>() {
-        let answer = c.call(version, &m::DescribeClusterRequest::default()).await;
-        assert_eq!((answer.error_code, answer.controller_id, answer.brokers.len()), (0, 1, 1));
-        assert_eq!(answer.brokers[0].port, i32::from(node.address().port()));
-        assert_eq!(answer.cluster_authorized_operations, i32::MIN);
+        let response = c.call(version, &m::DescribeClusterRequest::default()).await;
+        assert_eq!(
+            (response.error_code, response.controller_id, response.brokers.len()),
+            (0, 1, 1)
+        );
+        assert_eq!(response.brokers[0].port, i32::from(node.address().port()));
+        assert_eq!(response.cluster_authorized_operations, i32::MIN);
     }
     for version in versions::<m::DescribeQuorumRequest>() {
-        let answer = c.call(version, &samples::quorum()).await;
-        let partition = &answer.topics[0].partitions[0];
-        assert_eq!((answer.error_code, partition.error_code, partition.leader_id), (0, 0, 1));
+        let response = c.call(version, &samples::quorum()).await;
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!((response.error_code, partition.error_code, partition.leader_id), (0, 0, 1));
         assert_eq!(partition.current_voters.len(), 1);
-        assert_eq!(answer.nodes.len(), usize::from(version >= 2));
+        assert_eq!(response.nodes.len(), usize::from(version >= 2));
     }
     for version in versions::<m::AlterReplicaLogDirsRequest>() {
-        let answer = c.call(version, &samples::move_to("/nowhere", TOPIC)).await;
-        let partition = &answer.results[0].partitions[0];
+        let response = c.call(version, &samples::move_to("/nowhere", TOPIC)).await;
+        let partition = &response.results[0].partitions[0];
         assert_eq!(partition.error_code, 57, "there is no such directory");
     }
     for version in versions::<m::DescribeLogDirsRequest>() {
         let request = m::DescribeLogDirsRequest { topics: None, ..Default::default() };
-        let answer = c.call(version, &request).await;
-        let dir = &answer.results[0];
+        let response = c.call(version, &request).await;
+        let dir = &response.results[0];
         let topic = dir.topics.iter().find(|topic| topic.name == TOPIC).unwrap();
         assert!(topic.partitions[0].partition_size > 0);
         assert_eq!(dir.total_bytes > 0, version >= 4);
@@ -201,9 +204,9 @@ async fn the_cluster_describes_itself_in_every_version() {
     let mut ids = BTreeSet::new();
     for version in versions::<m::InitProducerIdRequest>() {
         let request = m::InitProducerIdRequest { transactional_id: None, ..Default::default() };
-        let answer = c.call(version, &request).await;
-        assert_eq!((answer.error_code, answer.producer_epoch), (0, 0));
-        assert!(ids.insert(answer.producer_id), "an id is given once");
+        let response = c.call(version, &request).await;
+        assert_eq!((response.error_code, response.producer_epoch), (0, 0));
+        assert!(ids.insert(response.producer_id), "an id is given once");
     }
     let advertised = c.call(3, &samples::api_versions()).await;
     assert_eq!(advertised.error_code, 0);
