@@ -387,9 +387,7 @@ impl<'a> Round<'a> {
     fn runs(&self, reason: Reason) -> bool {
         self.running.iter().any(|(_, one)| one.reason == reason)
     }
-}
 
-impl Round<'_> {
     fn has_leader(&self, key: Key) -> bool {
         let partition = self.inputs.image.partition_by_id(key.0, key.1);
         partition.is_some_and(|one| one.has_leader())

@@ -41,6 +41,12 @@ const MAX_STORE_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_DEAD_LETTER_BACKOFF: Duration = Duration::from_secs(5);
 const REPORT_INTERVAL_MS: i64 = 5_000;
 
+static RETRYING: StallKind = StallKind {
+    symptom: "cannot deliver new records to a share group, because too many failed ones wait for a retry",
+    remedy: "Repair the cause of the failures. The queue then continues by itself, or immediately after \
+             `odeon group config GROUP --set odeon.share.retry.backoff.ms=0`; restore that setting afterwards.",
+};
+
 pub(super) type Reply<T = ()> = oneshot::Sender<Result<T, Refusal>>;
 
 #[derive(Debug)]
@@ -465,9 +471,3 @@ async fn watch(view: Arc<ShareView>, mut image: Watch<MetadataImage>) {
     }
     view.send(Message::Check);
 }
-
-static RETRYING: StallKind = StallKind {
-    symptom: "cannot deliver new records to a share group, because too many failed ones wait for a retry",
-    remedy: "Repair the cause of the failures. The queue then continues by itself, or immediately after \
-             `odeon group config GROUP --set odeon.share.retry.backoff.ms=0`; restore that setting afterwards.",
-};

@@ -67,6 +67,31 @@ struct Group {
     usage: Usage,
 }
 
+#[derive(Debug)]
+struct Usage {
+    records: Footprint,
+    /// The number and the memory of the classic members, which have no records of their own. `None` after a JoinGroup.
+    classic: Option<(usize, u64)>,
+    /// The most members that the group has had while the limit admitted growth.
+    peak_members: usize,
+    charge: Charge,
+}
+
+impl Usage {
+    fn new(limit: &Limit) -> Self {
+        Self {
+            records: Footprint::default(),
+            classic: None,
+            peak_members: 0,
+            charge: limit.charge(),
+        }
+    }
+
+    fn forget_classic(&mut self) {
+        self.classic = None;
+    }
+}
+
 /// All groups of one coordinator.
 #[derive(Debug)]
 pub struct Groups {
@@ -504,20 +529,6 @@ impl Groups {
     }
 }
 
-/// Rejects a group id that members may not use.
-fn check_group_id(group_id: &str) -> Result<(), ErrorCode> {
-    if group_id.is_empty() {
-        Err(ErrorCode::InvalidGroupId)
-    } else {
-        check_group_id_length(group_id)
-    }
-}
-
-/// Rejects a group id that is too long for the log. Offsets may be committed under the empty id.
-fn check_group_id_length(group_id: &str) -> Result<(), ErrorCode> {
-    if group_id.len() > GROUP_ID_MAX_BYTES { Err(ErrorCode::InvalidGroupId) } else { Ok(()) }
-}
-
 impl Group {
     fn managed(&self) -> Option<&dyn ManagedGroup> {
         if let Some(group) = self.share.as_deref() {
@@ -698,33 +709,22 @@ impl Group {
     }
 }
 
+/// Rejects a group id that members may not use.
+fn check_group_id(group_id: &str) -> Result<(), ErrorCode> {
+    if group_id.is_empty() {
+        Err(ErrorCode::InvalidGroupId)
+    } else {
+        check_group_id_length(group_id)
+    }
+}
+
+/// Rejects a group id that is too long for the log. Offsets may be committed under the empty id.
+fn check_group_id_length(group_id: &str) -> Result<(), ErrorCode> {
+    if group_id.len() > GROUP_ID_MAX_BYTES { Err(ErrorCode::InvalidGroupId) } else { Ok(()) }
+}
+
 /// Returns the state of a group that is copying or sealed.
 pub fn mirrored_state(image: &MetadataImage, group_id: &str) -> Option<MirrorState> {
     let state = image.config_value(&ConfigResource::group(group_id), mirror::STATE)?;
     MirrorState::parse(state).filter(|state| state.is_read_only())
-}
-
-#[derive(Debug)]
-struct Usage {
-    records: Footprint,
-    /// The number and the memory of the classic members, which have no records of their own. `None` after a JoinGroup.
-    classic: Option<(usize, u64)>,
-    /// The most members that the group has had while the limit admitted growth.
-    peak_members: usize,
-    charge: Charge,
-}
-
-impl Usage {
-    fn new(limit: &Limit) -> Self {
-        Self {
-            records: Footprint::default(),
-            classic: None,
-            peak_members: 0,
-            charge: limit.charge(),
-        }
-    }
-
-    fn forget_classic(&mut self) {
-        self.classic = None;
-    }
 }

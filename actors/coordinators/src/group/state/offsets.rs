@@ -38,6 +38,23 @@ const EXPIRY_BACKOFF_MS: i64 = 1_000;
 /// between pages.
 const PAGE_ENTRIES: usize = 2_000;
 
+type PartitionOffsets = Vec<(PartitionId, Offset)>;
+
+/// The state and the committed offsets of one group.
+#[derive(Debug, Clone)]
+pub struct GroupProgress {
+    /// The group's id.
+    pub id: Arc<str>,
+    /// Kafka's name for the group's state.
+    pub state: &'static str,
+    /// The number of members.
+    pub members: usize,
+    /// The progress of a share group, which has no committed offsets.
+    pub share_offsets: ShareOffsets,
+    /// By topic name.
+    pub offsets: Vec<(Arc<str>, PartitionOffsets)>,
+}
+
 impl Groups {
     /// OffsetCommit. Returns an error code for each partition.
     ///
@@ -570,21 +587,4 @@ fn fetched(partition: PartitionId, committed: Option<&CommittedOffset>) -> Fetch
         metadata: committed.map(|committed| committed.metadata.clone()).unwrap_or_default(),
         error: ErrorCode::None,
     }
-}
-
-type PartitionOffsets = Vec<(PartitionId, Offset)>;
-
-/// The state and the committed offsets of one group.
-#[derive(Debug, Clone)]
-pub struct GroupProgress {
-    /// The group's id.
-    pub id: Arc<str>,
-    /// Kafka's name for the group's state.
-    pub state: &'static str,
-    /// The number of members.
-    pub members: usize,
-    /// The progress of a share group, which has no committed offsets.
-    pub share_offsets: ShareOffsets,
-    /// By topic name.
-    pub offsets: Vec<(Arc<str>, PartitionOffsets)>,
 }
