@@ -4,7 +4,7 @@
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use odeon_model::ErrorCode;
 use odeon_model::config::ConfigMap;
-use odeon_model::mirror;
+use odeon_model::mirror::{self, PROMOTED_END};
 use odeon_schema::metadata::ConfigRecord;
 
 use crate::refusal::Refusal;
@@ -23,7 +23,6 @@ pub const REQUIRED_CONFIGS: [(&str, &str); 3] = [
 /// The config resource of [`forgotten_ids`]. It is no legal topic name, so clients cannot read or change it.
 const EVENTS: &str = "odeon:registry";
 const FORGOTTEN_IDS: &str = "forgotten.ids";
-const PROMOTED_END: &str = "odeon.mirror.promoted.end";
 
 /// Names the last event after which records may have schema ids that `_schemas` lacks: its deletion, or the restore of
 /// a tiered topic.

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use odeon_client::{ClientError, ConfigChange, NewTopic};
 use odeon_model::ErrorCode;
-use odeon_model::mirror::{self, MirrorProblem};
+use odeon_model::mirror::{self, MirrorProblem, PROMOTED_END};
 
 use crate::copier::{self, Assignments, Copier, Schemas};
 use crate::progress::{Area, Progress, request_problem};
-use crate::promote::hand_over::{PROMOTED_END, REGISTRY_OWNER};
+use crate::promote::hand_over::REGISTRY_OWNER;
 use crate::{Mirror, MirrorError, MirroredTopic, SCHEMAS, problem};
 use plan::{Pair, Planner, Side, Step};
 use settings::Desired;

@@ -26,6 +26,8 @@ pub const COMPLETE_MS: &str = "odeon.mirror.complete.ms";
 pub const ERROR: &str = "odeon.mirror.error";
 /// The topic setting that holds how far the source is known to be compacted. See [`encode_compacted`].
 pub const COMPACTED: &str = "odeon.mirror.compacted";
+/// The topic setting that holds the sum of a copy's end offsets at its promotion.
+pub const PROMOTED_END: &str = "odeon.mirror.promoted.end";
 /// The topic setting that lists those of [`CLEANUP_SETTINGS`] that the mirror's `topic.config.*` has set.
 pub const OVERRIDES: &str = "odeon.mirror.overrides";
 /// The settings by which a copy removes records that its source has, but only if [`OVERRIDES`] lists them.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_client::{ClientError, OffsetSpec};
-use odeon_model::mirror::{self, MirrorProblem, MirrorState};
+use odeon_model::mirror::{self, MirrorProblem, MirrorState, PROMOTED_END};
 use odeon_model::{Offset, TopicPartition};
 
 use crate::positions::groups::state_change;
@@ -11,9 +11,6 @@ use crate::positions::mismatch::find;
 use crate::positions::requests::{Changes, GROUP, TOPIC, alter};
 use crate::target::{own, partition_count, partitions};
 use crate::{Mirror, MirroredTopic, Offsets, SCHEMAS, Target, problem};
-
-/// The topic setting that holds the sum of a copy's end offsets at its promotion.
-pub(crate) const PROMOTED_END: &str = "odeon.mirror.promoted.end";
 
 /// The setting by which the registry owns `_schemas`.
 pub(crate) const REGISTRY_OWNER: &str = "odeon.registry.owner";
