@@ -1,4 +1,4 @@
-//! Who may do what: asked by every handler for each resource it touches.
+//! The authorizer's interface. Every handler consults it for each resource that a request accesses.
 
 use std::fmt::Debug;
 

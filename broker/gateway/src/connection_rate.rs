@@ -1,19 +1,18 @@
-//! How fast connections may come: `max.connection.creation.rate`, over all listeners. Pure.
+//! Limits the rate of new connections over all listeners (`max.connection.creation.rate`). Pure.
 //!
-//! A second's worth may come at once; who comes faster waits in turn, as in Kafka, and is not
-//! refused.
+//! A burst of one second's connections is allowed. As in Kafka, further ones are delayed and not rejected.
 
 use std::time::Duration;
 
-/// When the next connection is due if they come evenly.
+/// When the next connection is due at an even rate.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Pace {
     due: Duration,
 }
 
 impl Pace {
-    /// Counts a connection that came at `now`, with at most `per_second` of them; how long it has to
-    /// wait. A rate of 0 lets one a second through, so that the setting can be taken back.
+    /// Counts a connection that arrived at `now`, and returns its delay under a limit of `per_second`. A rate of 0
+    /// admits one each second, so that an administrator can still undo the setting.
     pub fn admit(&mut self, now: Duration, per_second: u64) -> Duration {
         const BURST: Duration = Duration::from_secs(1);
         let step = BURST.div_f64(per_second.max(1) as f64);
@@ -30,7 +29,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_seconds_worth_may_come_at_once_and_more_waits_in_turn() {
+    fn a_burst_of_one_second_is_admitted_and_later_connections_wait() {
         let mut pace = Pace::default();
         let waits: Vec<_> = (0..6).map(|_| pace.admit(SECOND, 4)).collect();
         let quarter = SECOND / 4;
@@ -40,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_limit_nobody_waits_and_with_none_allowed_one_comes_a_second() {
+    fn no_limit_delays_nothing_and_a_rate_of_zero_admits_one_per_second() {
         let mut pace = Pace::default();
         for _ in 0..100_000 {
             assert_eq!(pace.admit(SECOND, i32::MAX as u64), Duration::ZERO);

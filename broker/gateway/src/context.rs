@@ -37,7 +37,7 @@ pub trait UserActors: std::fmt::Debug + Send + Sync {
 pub struct GatewayState {
     /// The node's actors and views.
     pub node: NodeHandle,
-    /// Who may do what.
+    /// Authorizes requests.
     pub authorizer: Arc<dyn Authorizer>,
     /// The key stores and trust stores of the listeners.
     pub tls: Arc<TlsListeners>,
@@ -49,7 +49,7 @@ pub struct GatewayState {
     pub user_actors: OnceLock<Box<dyn UserActors>>,
     /// The audit log.
     pub audit: Arc<AuditLog>,
-    /// Who must wait how long.
+    /// The clients' quota usage and throttle times.
     pub quotas: ClientQuotas,
     /// Request counters.
     pub metrics: RequestMetrics,
@@ -77,7 +77,7 @@ pub struct GatewayState {
     pub responses: ResponseBudget,
     /// Limits the blocking work that requests cause.
     pub offload: Offload,
-    /// How fast connections may come.
+    /// Limits the rate of new connections.
     pub pace: Mutex<Pace>,
     /// Log every request with its API, version, client and outcome (at info level).
     pub request_log: bool,
@@ -105,7 +105,7 @@ pub struct Peer {
     pub host: String,
     /// The client's port.
     pub port: u16,
-    /// The name and version of the client's software, once it has said them (KIP-511).
+    /// The name and version of the client's software, once it has sent them (KIP-511).
     pub software: OnceLock<(String, String)>,
     /// The listener's name, `PLAINTEXT` by default.
     pub listener: Arc<str>,
@@ -113,12 +113,12 @@ pub struct Peer {
     pub security_protocol: Arc<str>,
 }
 
-/// What a handler knows about its request. Cheap to make, one a request.
+/// A handler's context for one request. It is cheap to create.
 #[derive(Debug, Clone)]
 pub struct RequestContext {
     /// What all connections share.
     pub gateway: Arc<GatewayState>,
-    /// Who asks, and through which listener.
+    /// The client and its listener.
     pub peer: Arc<Peer>,
     /// The client's own name, may be empty.
     pub client_id: Arc<str>,
@@ -130,7 +130,7 @@ pub struct RequestContext {
     pub arrived: Duration,
     /// The frame's size in bytes.
     pub request_bytes: u64,
-    /// What an answer should hold at most, if what is left comes with the next.
+    /// The preferred maximum size of a response whose remainder the client can fetch next.
     pub worthwhile_bytes: usize,
     /// Takes records that are sent from their file; without it they have to be read.
     pub parts: Option<Arc<Parts>>,
@@ -149,7 +149,7 @@ impl RequestContext {
         self.gateway.role_of(&self.peer.listener)
     }
 
-    /// Who asks.
+    /// The client, as the authorizer sees it.
     pub fn requester(&self) -> Requester<'_> {
         Requester { principal: &self.peer.principal, host: &self.peer.host }
     }

@@ -1,23 +1,21 @@
-//! How much an answer is worth on a client's link. Pure.
+//! Chooses the size of a fetch response from the client's round-trip time. Pure.
 //!
-//! A large answer costs more than it saves when the client is back for the next one at once: what is read
-//! for its end has left the processor's cache before it is sent. Far away it is the other way round, and
-//! an answer has to hold what the link carries until the next request is here.
+//! For a nearby client, a large response costs more than it saves, because its records leave the CPU cache before
+//! they are sent. A distant client needs a response that keeps the link busy until its next request arrives.
 //!
-//! How far away a client is shows in the shortest time between an answer and the request that had to wait for
-//! it: the first one of a connection, and each fetch behind another.
+//! The round-trip time is the shortest time between a response and a request that had to wait for it: the first
+//! request after ApiVersions, or a fetch that follows a fetch.
 
 use std::time::Duration;
 
 use odeon_protocol::ApiKey;
 
-/// So much stays in a processor's cache.
+/// A response of this size stays in the CPU cache.
 const LEAST_BYTES: u64 = 1 << 20;
-/// Eight times what the fastest usual link carries, ten gigabits a second: the pause between two answers
-/// is a ninth of the time at most.
+/// Eight times the rate of a 10 Gbit/s link, so that such a link is idle for at most a ninth of the time.
 const BYTES_PER_US: u64 = 10_000;
 
-/// How soon a client comes back.
+/// Estimates a client's round-trip time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Turnaround {
     shortest: Option<Duration>,
@@ -26,10 +24,10 @@ pub struct Turnaround {
 }
 
 impl Turnaround {
-    /// A request came, so long after the last answer if nothing was in flight in between.
+    /// Records a request. `pause` is the time since the last response, if no request was in flight meanwhile.
     pub fn note(&mut self, api: ApiKey, pause: Option<Duration>) {
         let last = self.last.replace(api);
-        // Others may have been on their way before the answer left.
+        // Other requests may have been sent before the response arrived.
         let has_waited = match last {
             Some(ApiKey::ApiVersions) => api != ApiKey::ApiVersions,
             last => last == Some(ApiKey::Fetch) && api == ApiKey::Fetch,
@@ -39,7 +37,7 @@ impl Turnaround {
         }
     }
 
-    /// What an answer should hold at most; whatever the client allows as long as nothing is known.
+    /// The preferred maximum size of a response. It is unlimited until a round trip has been measured.
     pub fn worthwhile_bytes(&self) -> usize {
         let Some(shortest) = self.shortest else {
             return usize::MAX;
@@ -55,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nearer_a_client_the_less_an_answer_holds_but_never_less_than_a_mebibyte() {
+    fn a_shorter_round_trip_shrinks_responses_down_to_one_mebibyte() {
         let after = |pauses: &[u64]| {
             let mut turnaround = Turnaround::default();
             turnaround.note(ApiKey::Fetch, None);
@@ -74,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_that_did_not_wait_for_an_answer_make_no_client_near() {
+    fn pipelined_requests_do_not_count_as_round_trips() {
         let far = Some(Duration::from_millis(100));
         let at_once = Some(Duration::from_micros(5));
         let mut turnaround = Turnaround::default();

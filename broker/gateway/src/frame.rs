@@ -238,7 +238,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn who_announces_much_and_sends_nothing_leaves_room_for_others() {
+    fn a_large_frame_that_is_only_announced_leaves_budget_for_others() {
         let node = ByteBudget::new(8 * MIB);
         let connections: Vec<_> = (0..100).map(|_| node.child(2 * MIB)).collect();
         let announced = (50 * MIB as u32).to_be_bytes();
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_end_inside_a_frame_is_told_from_one_between_two() {
+    async fn a_close_inside_a_frame_differs_from_one_between_frames() {
         let budget = ByteBudget::new(8 * MIB);
         for cut in [&[0, 0][..], &[0, 0, 0, 9, 1], &[0, 0, 0, 9]] {
             let end = Frames::new(cut, clock()).next(100, &budget).await;
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_stops_in_the_middle_is_given_up_and_holds_up_nobody_small() {
+    async fn a_stalled_frame_times_out_and_blocks_no_small_frame() {
         let node = ByteBudget::new(MIB);
         let (mut client, server) = tokio::io::duplex(1 << 20);
         let announced = (2 * MIB as u32).to_be_bytes();

@@ -1,4 +1,4 @@
-//! One file a Kafka API, named by its key. Each opens with its version table.
+//! One file for each Kafka API, named by its key. Each starts with its version table.
 //!
 //! A handler decodes, authorises, asks an actor or reads a view, and encodes. It decides nothing.
 

@@ -9,7 +9,7 @@
 //! | [`listener`] | accepts, limits, starts connections |
 //! | [`port_demux`] | hands non-Kafka connections on a shared port to the mesh |
 //! | [`tls`] | handshakes, and the reloading of key stores |
-//! | [`connection`] | one client: read, order, answer |
+//! | [`connection`] | one client: read, order, respond |
 //! | [`login`] | SASL, and the bounds on connections before their login |
 //! | [`http`] | TLS, logins and authorization for the HTTP ports |
 //! | [`local`] | clients in this process: values instead of frames |
@@ -21,15 +21,15 @@
 //! | [`response_budget`] | bounds the memory of responses that clients have not read |
 //! | [`offload`] | bounds the decompression and disk reads that run on other threads |
 //! | [`context`] | what a handler knows about its request |
-//! | [`authorizer`] | who may do what |
+//! | [`authorizer`] | the authorizer's interface |
 //! | [`AclAuthorizer`] | the built-in authorizer |
 //! | [`audit`] | the audit log |
-//! | [`quotas`] | who must wait how long |
-//! | [`metrics`] | what is counted of requests, connections and writes |
+//! | [`quotas`] | client quotas and throttling |
+//! | [`metrics`] | metrics of requests, connections and writes |
 //! | [`telemetry`] | clients' own metrics (KIP-714) |
 //! | [`warnings`] | limits warnings that clients can trigger |
 //! | [`response`] | what quotas and counters need of a response |
-//! | [`handlers`] | one file a Kafka API |
+//! | [`handlers`] | one file for each Kafka API |
 //! | [`session`] | incremental fetch sessions (KIP-227) |
 //! | [`share_sessions`] | share sessions (KIP-932) |
 //! | [`fetch_size`] | the size of a fetch response for a client's round-trip time |

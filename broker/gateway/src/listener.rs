@@ -31,7 +31,7 @@ use crate::tls::ListenerTls;
 
 mod socket;
 
-/// How a listener behaves.
+/// A listener's configuration.
 #[derive(Debug, Clone)]
 pub struct ListenerConfig {
     /// Its name, as in `listeners`.
@@ -46,8 +46,7 @@ pub struct ListenerConfig {
     pub tls: Option<Arc<ListenerTls>>,
 }
 
-/// How many connections there may be. The settings change while the listener runs, and hold for
-/// whoever comes next.
+/// The connection limits. The settings can change while the listener runs, and apply to new connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Limits {
     /// `max.connections`.
@@ -138,7 +137,7 @@ impl Listening {
     }
 }
 
-/// Who comes to a socket.
+/// The source of a socket's connections.
 enum Visitors {
     All(TcpListener),
     Sorted(Door),
@@ -160,21 +159,21 @@ pub struct Listener;
 /// What a listener is started with.
 #[derive(Debug, Clone)]
 pub struct ListenerArguments {
-    /// How it behaves.
+    /// The configuration.
     pub config: ListenerConfig,
     /// Its socket.
     pub listening: Listening,
     /// What all connections share.
     pub gateway: Arc<GatewayState>,
-    /// Clients wait in the socket's queue until the broker is unfenced for the first time: before
-    /// that its image is older than what it had answered in its last life.
+    /// Clients wait in the socket's backlog until the broker is first unfenced. Before that, its metadata may be
+    /// older than what its previous incarnation served.
     pub status: Watch<BrokerStatus>,
 }
 
-/// What a listener understands; only its own accept loop speaks to it.
+/// A listener's messages. Only its own accept loop sends them.
 #[derive(Debug)]
 pub enum ListenerMsg {
-    /// A client came.
+    /// A connection was accepted.
     Accepted(TcpStream, SocketAddr),
 }
 
@@ -194,7 +193,7 @@ pub struct ListenerState {
 impl Drop for ListenerState {
     fn drop(&mut self) {
         self.accepting.abort();
-        // They end with it, and nobody is there to hear of that.
+        // The connections end with the listener, which then cannot count their closing.
         let open = &self.arguments.gateway.metrics.connections_open;
         open.fetch_sub(self.connections.len() as _, Ordering::Relaxed);
     }
@@ -259,7 +258,7 @@ impl Actor for Listener {
         let ListenerMsg::Accepted(stream, address) = message;
         let config = &state.arguments.config;
         let metrics = &state.arguments.gateway.metrics;
-        // An IPv4 client of a socket for both comes with an address of IPv6.
+        // On a dual-stack socket, an IPv4 client has an IPv4-mapped IPv6 address.
         let ip = address.ip().to_canonical();
         let from_ip = state.by_ip.get(&ip).copied().unwrap_or(0);
         let limits = Limits::now(&state.arguments.gateway.node);
@@ -319,7 +318,7 @@ impl Actor for Listener {
     }
 }
 
-/// How long a connection that was just accepted waits; those behind it stay in the socket's queue.
+/// The delay of a connection that was just accepted. Later ones stay in the socket's backlog meanwhile.
 fn creation_wait(gateway: &GatewayState) -> Duration {
     let per_second = gateway.node.broker_number("max.connection.creation.rate");
     let per_second = per_second.and_then(|rate| u64::try_from(rate).ok());

@@ -1,4 +1,4 @@
-//! Clients in this process: requests and answers as values.
+//! Clients in this process, whose requests and responses are passed as values.
 //!
 //! They pass by sockets, frames and the codec, and by nothing else: order, limits, budgets, the authorizer,
 //! quotas and handlers are those of [`crate::connection`].
@@ -26,15 +26,15 @@ pub type Value = Box<dyn Any + Send>;
 pub struct LocalRequest {
     /// The API.
     pub api: ApiKey,
-    /// The version that request and answer keep to.
+    /// The API version of the request and its response.
     pub version: i16,
     /// The client's own name, may be empty.
     pub client_id: Arc<str>,
     /// The request.
     pub body: Value,
-    /// What its frame would take, for limits, budgets and quotas.
+    /// The size that its frame would have, for limits, budgets and quotas.
     pub bytes: usize,
-    /// Gets the response. Dropped without one, no answer was wanted or the connection has ended.
+    /// Receives the response. It is dropped if the request has none or the connection has ended.
     pub answer: oneshot::Sender<Value>,
 }
 
@@ -74,14 +74,14 @@ impl LocalRequest {
     }
 }
 
-/// What comes from a client.
+/// A request as it arrives from a client.
 pub(crate) enum Arrival {
     Frame(Frame),
     Value(LocalRequest, Permit),
 }
 
 impl Arrival {
-    /// What is asked for, if there is such an API.
+    /// The request's API, if the key is known.
     pub(crate) fn api(&self) -> Option<ApiKey> {
         match self {
             Self::Frame(frame) => frame.api(),
@@ -90,7 +90,7 @@ impl Arrival {
     }
 }
 
-/// What a request's handler is to be given.
+/// The request's body, for its handler.
 #[derive(Debug)]
 pub(crate) enum Body {
     Encoded(Decoder),

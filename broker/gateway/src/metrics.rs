@@ -1,4 +1,4 @@
-//! What is counted of requests, connections and writes, in Prometheus' text format.
+//! Metrics of requests, connections and writes, in Prometheus' text format.
 
 use std::fmt::{Display, Write as _};
 use std::sync::OnceLock;
@@ -119,7 +119,7 @@ impl Default for RequestMetrics {
 pub struct Answered {
     /// The API called.
     pub api: ApiKey,
-    /// Whether the answer carries an error code.
+    /// Whether the response carries an error code.
     pub error: bool,
     /// Bytes of the request's frame.
     pub request_bytes: u64,
@@ -128,7 +128,7 @@ pub struct Answered {
     /// Time from the frame's last byte to the start of its handler: requests before it on the same
     /// connection, mostly.
     pub queue: Duration,
-    /// Time from the frame's last byte to the answer.
+    /// Time from the frame's last byte to the response.
     pub total: Duration,
 }
 

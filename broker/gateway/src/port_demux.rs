@@ -1,8 +1,8 @@
-//! A socket that more than Kafka's clients come to: connections of another kind are known by their
-//! first bytes and given away before a [`Listener`](crate::Listener) sees them.
+//! Shares a socket between Kafka clients and other protocols. Other connections are recognized by their first bytes,
+//! and handed over before a [`Listener`](crate::Listener) sees them.
 //!
-//! It is open from the start, also while the listener still makes clients wait: other nodes must
-//! be heard before this one can serve.
+//! The socket accepts connections even while the listener makes clients wait, because a node must communicate with
+//! the other nodes before it can serve.
 
 use std::fmt::Debug;
 use std::io;
@@ -19,11 +19,11 @@ use tokio::sync::{Mutex, Semaphore, mpsc};
 
 use crate::tls::LINK_PROTOCOL;
 
-/// Connections that have not said what they are; more wait in the socket's queue.
+/// The most connections whose protocol is not known yet. Further ones wait in the socket's backlog.
 const UNSORTED_MAX: usize = 256;
 /// Clients that wait for the listener.
 const CLIENTS_MAX: usize = 4096;
-/// Whoever says nothing for so long is taken for a client.
+/// A connection that sends nothing for this long is treated as a Kafka client.
 const SILENCE: Duration = Duration::from_secs(1);
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -32,15 +32,15 @@ const HELLO_BYTES_MAX: usize = 4096;
 
 /// Takes over the connections that begin with its preamble, or with a TLS handshake for a link between nodes.
 pub trait Takeover: Send + Sync + Debug + 'static {
-    /// How its connections begin. The first byte must not begin a Kafka frame: its highest bit is
-    /// set.
+    /// The first bytes of its connections. The first one must have its highest bit set, so that it cannot begin a
+    /// Kafka frame.
     fn preamble(&self) -> [u8; 8];
 
     /// Takes over a connection. If it `is_tls`, nothing has been read; otherwise the preamble has. Returns at once.
     fn take(&self, stream: TcpStream, is_tls: bool);
 }
 
-/// The clients that are left. Clones are the same.
+/// The queue of connections that were not taken over. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct Door {
     clients: Arc<Mutex<mpsc::Receiver<(TcpStream, SocketAddr)>>>,
@@ -86,8 +86,8 @@ async fn sort_all(
                 let clock = clock.clone();
                 spawn(async move {
                     if let Some(stream) = sort(stream, &*takeover, clock).await {
-                        // While nobody is served yet, other nodes have to get past those who wait: too
-                        // many of them are sent away, and come again.
+                        // Waiting clients must not block other nodes' connections, so a full queue drops the client,
+                        // which reconnects.
                         let _ = clients.try_send((stream, address));
                     }
                     drop(place);
@@ -101,7 +101,7 @@ async fn sort_all(
     }
 }
 
-/// Gives a connection away or gives it back.
+/// Hands a connection over, or returns it if it is a Kafka client's.
 async fn sort(
     mut stream: TcpStream,
     takeover: &dyn Takeover,
@@ -121,7 +121,7 @@ async fn sort(
         Ok(Ok(0) | Err(_)) => return None,
         _ => return Some(stream),
     }
-    // No client begins so: what is not the preamble now is nothing that anybody understands.
+    // No Kafka client starts with this byte, so anything but the preamble is dropped.
     let mut begin = [0; 8];
     let read = timeout(&*clock, SILENCE, stream.read_exact(&mut begin)).await;
     if matches!(read, Ok(Ok(_))) && begin == preamble {

@@ -32,7 +32,7 @@ pub const INITIAL_EPOCH: i32 = 0;
 pub const FINAL_EPOCH: i32 = -1;
 /// A session that was not used for this long may be evicted, `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_MS: i64 = 120_000;
-/// How often a full cache is searched for sessions that may go: clients that are refused ask with each fetch.
+/// How often a full cache is searched for sessions to evict. Clients without a session request one with each fetch.
 const SEARCH_MS: i64 = 1_000;
 
 /// The partitions that all sessions of a node may remember, some 120 MiB.
@@ -97,8 +97,8 @@ impl FetchSessions {
         self.len() == 0
     }
 
-    /// Finds out what a request has to read. `existing` says how many partitions there are: what a
-    /// session has beyond that is nothing that could be read.
+    /// Plans what a request must read. `existing` is the number of partitions, and so the most that a session can
+    /// use.
     ///
     /// # Errors
     /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH` or `FETCH_SESSION_TOPIC_ID_ERROR`:

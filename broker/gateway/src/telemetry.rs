@@ -1,5 +1,5 @@
-//! Clients' own metrics (KIP-714): clients ask what to push, push it again and again, and what came
-//! last from each can be read in Prometheus' text format.
+//! Client metrics (KIP-714). Clients request a subscription and push its metrics periodically. Each client's latest
+//! push is exposed in Prometheus' text format.
 //!
 //! | part | what |
 //! |---|---|
@@ -34,12 +34,12 @@ use turn::Turn;
 /// The text that one push may become, in bytes.
 const TEXT_MAX_BYTES: usize = 4 << 20;
 
-/// What a client is told to push.
+/// The subscription that a client receives.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offer {
     /// The client's id from now on.
     pub instance_id: Uuid,
-    /// What a push must name; another one if anything of the demand changes.
+    /// The id that a push must carry. It changes whenever the requested metrics or their interval do.
     pub subscription_id: i32,
     /// What is to be pushed.
     pub demand: Demand,
@@ -56,7 +56,7 @@ pub struct Telemetry {
 #[derive(Debug, Default)]
 struct State {
     instances: Instances,
-    /// What `subscriptions` were made of.
+    /// The configs from which `subscriptions` were built.
     configs: Vec<Configs>,
     subscriptions: Vec<Subscription>,
 }
@@ -77,7 +77,7 @@ impl Telemetry {
         locks::lock(&self.state)
     }
 
-    /// Says what a client is to push. One whose id is zero gets an id.
+    /// Returns a client's subscription, and assigns an instance id if the client's is zero.
     ///
     /// # Errors
     /// `THROTTLING_QUOTA_EXCEEDED` if it asks too often.
@@ -157,7 +157,7 @@ impl State {
     }
 }
 
-/// The CRC-32C of what is wanted, mixed with the client's id.
+/// The CRC-32C of the subscription, combined with the client's instance id.
 fn subscription_id(demand: &Demand, instance_id: Uuid) -> i32 {
     let metrics: Vec<&str> = demand.metrics.iter().map(String::as_str).collect();
     let text = format!("[{}]{}", metrics.join(", "), demand.interval_ms);

@@ -1,6 +1,6 @@
 //! Produce (key 0).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 3 | the oldest served: batches of magic 2 |
 //! | 5 | log start offset in the response |

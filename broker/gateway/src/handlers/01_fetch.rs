@@ -1,6 +1,6 @@
 //! Fetch (key 1).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 4 | the oldest served: isolation level, last stable offset, aborted transactions |
 //! | 5 | log start offset |
@@ -17,11 +17,11 @@
 //!
 //! A fetch below version 10 that meets a zstd batch gets it, as from Kafka 4: nothing is converted.
 //!
-//! Deviations: a session that has more partitions than exist, or for which there is no room, is not
-//! kept. Replicas do not fetch through this API. Of the replicas in a client's rack the first in-sync one is
-//! preferred, not the one that is most caught up. A follower says of no offset that it is out of range: it
-//! may only be behind, and a client that believes it starts over; it sends to the leader. An answer holds
-//! no more than is worthwhile on the client's link (`turnaround`), whatever the client allows.
+//! Deviations: a session is not kept if it has more partitions than exist, or if the cache is full. Replicas do not
+//! fetch through this API. The preferred replica in a client's rack is the first in-sync one, not the most caught up.
+//! A follower never reports an offset as out of range, because it may only be lagging and the client would reset its
+//! position; it redirects to the leader. A response's size also depends on the client's round-trip time
+//! (`fetch_size`).
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -42,7 +42,7 @@ use crate::session::{SessionRequest, Told, TopicRef, Wanted};
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 4..=18;
 
-/// Answers a fetch, waiting until there is enough, something went wrong, or the time is over.
+/// Responds when there are enough records, a partition has an error, or the wait has ended.
 pub async fn handle(context: &RequestContext, mut request: FetchRequest) -> FetchResponse {
     drop_fetch_repeats(&mut request);
     let limits = limits(context, &request);
@@ -148,7 +148,7 @@ fn partition_data(
         high_watermark: if read.error.is_some() { -1 } else { told.high_watermark },
         last_stable_offset: if read.error.is_some() { -1 } else { told.last_stable_offset },
         log_start_offset: if read.error.is_some() { -1 } else { told.log_start_offset },
-        // Who reads everything is told nothing of them.
+        // A `read_uncommitted` consumer needs no aborted transactions.
         aborted_transactions: (read.error.is_some() || committed).then_some(read.aborted),
         preferred_read_replica: -1,
         records: Some(carried(context, read.records, read.part)),

@@ -1,6 +1,6 @@
 //! ListOffsets (key 2).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served |
 //! | 2 | isolation level |

@@ -1,6 +1,6 @@
 //! Metadata (key 3).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | an empty list means all topics |
 //! | 1 | null means all topics, an empty list none; racks, controller id, internal flag |
@@ -63,7 +63,7 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
         false => BTreeSet::new(),
     };
     let with_operations = request.include_topic_authorized_operations;
-    // The field came in version 8 and went in version 11.
+    // Only versions 8 to 10 have the field.
     let operations_wanted = request.include_cluster_authorized_operations;
     let topics = match asked(context, &request) {
         Asked::All => image
@@ -150,7 +150,7 @@ fn asked(context: &RequestContext, request: &MetadataRequest) -> Asked {
     }
 }
 
-/// The brokers that a client may talk to through the listener it came by, and the fenced ones in `still_listed`.
+/// The brokers that a client can reach through its listener, and the fenced ones in `still_listed`.
 fn brokers(
     context: &RequestContext,
     image: &MetadataImage,

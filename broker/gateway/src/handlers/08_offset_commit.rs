@@ -1,6 +1,6 @@
 //! OffsetCommit (key 8).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 2 | the oldest served: retention time |
 //! | 5 | no more retention time |
@@ -56,7 +56,7 @@ pub async fn handle(
         });
         let committed = committed.await.map_err(|code| match code {
             ErrorCode::GroupIdNotFound if context.api_version < 9 => ErrorCode::IllegalGeneration,
-            // As Kafka: old clients know no better word for a coordinator that loads.
+            // As in Kafka, old clients get other codes unchanged, including that of a loading coordinator.
             code => code,
         });
         groups::answer_offsets(&mut answers, committed);

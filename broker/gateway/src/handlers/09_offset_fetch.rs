@@ -1,6 +1,6 @@
 //! OffsetFetch (key 9).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served |
 //! | 2 | null topics mean all; top-level error |
@@ -35,7 +35,7 @@ pub const VERSIONS: RangeInclusive<i16> = 1..=10;
 /// Topics asked for: name, id, partitions. `None` means all.
 type Asked = Option<Vec<(String, Uuid, Vec<i32>)>>;
 
-/// Tells what groups have committed.
+/// Returns the committed offsets of groups.
 pub async fn handle(
     context: &RequestContext,
     mut request: OffsetFetchRequest,

@@ -1,6 +1,6 @@
 //! FindCoordinator (key 10).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served: one group |
 //! | 1 | key type (group or transaction), error message |
@@ -36,7 +36,7 @@ pub const VERSIONS: RangeInclusive<i16> = 0..=6;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// Says which node coordinates each key.
+/// Returns the coordinator of each key.
 pub async fn handle(
     context: &RequestContext,
     request: FindCoordinatorRequest,

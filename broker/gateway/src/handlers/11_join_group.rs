@@ -1,13 +1,13 @@
 //! JoinGroup (key 11).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served: the rebalance takes as long as the session |
 //! | 1 | rebalance time-out |
 //! | 4 | a member without an id gets one first (KIP-394) |
 //! | 5 | static members (KIP-345) |
 //! | 6 | flexible |
-//! | 7 | protocol type in the answer |
+//! | 7 | protocol type in the response |
 //! | 8 | reason (KIP-800) |
 //! | 9 | skip assignment (KIP-814) |
 //!

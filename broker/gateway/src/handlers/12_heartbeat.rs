@@ -1,6 +1,6 @@
 //! Heartbeat (key 12).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 3 | static members (KIP-345) |
@@ -21,7 +21,7 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=4;
 
-/// A member says that it lives.
+/// Keeps a member's session alive.
 pub async fn handle(context: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let error = match groups::coordinator(context, Operation::Read, &request.group_id) {
         Ok(coordinator) => {

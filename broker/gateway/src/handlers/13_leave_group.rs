@@ -1,6 +1,6 @@
 //! LeaveGroup (key 13).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served: one member |
 //! | 3 | many members, by member id or instance id (KIP-345) |

@@ -1,6 +1,6 @@
 //! SyncGroup (key 14).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 3 | static members (KIP-345) |
@@ -22,7 +22,7 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=5;
 
-/// Gives a member its assignment; the leader brings everybody's.
+/// Returns a member's assignment. The leader's request carries those of all members.
 pub async fn handle(context: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     let named = request.protocol_type.is_some() && request.protocol_name.is_some();
     if context.api_version >= 5 && !named {
@@ -43,7 +43,7 @@ pub async fn handle(context: &RequestContext, request: SyncGroupRequest) -> Sync
     });
     let mut reply = reply.await;
     if reply.error == ErrorCode::CoordinatorLoadInProgress {
-        // What was joined is not known any more: the member joins again (as Kafka answers).
+        // The coordinator no longer knows the join. As in Kafka, this code makes the member rejoin.
         reply.error = ErrorCode::RebalanceInProgress;
     }
     response(reply)

@@ -1,6 +1,6 @@
 //! DescribeGroups (key 15).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 3 | authorised operations on request (KIP-430) |

@@ -1,6 +1,6 @@
 //! ListGroups (key 16).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 3 | flexible |
@@ -49,7 +49,7 @@ pub async fn handle(
         let filter = filter.clone();
         async move { coordinator.list(filter).await }
     });
-    // At once: one that cannot answer shall not hold up the others.
+    // The calls are concurrent, so that an unresponsive coordinator does not delay the others.
     for listed in join_all(asked).await {
         let listed = match listed {
             Ok(listed) => listed,

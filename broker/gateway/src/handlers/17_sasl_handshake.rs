@@ -1,6 +1,6 @@
 //! SaslHandshake (key 17).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served; the mechanism's messages follow as bare frames |
 //! | 1 | the messages follow in SaslAuthenticate requests (KIP-152) |

@@ -1,6 +1,6 @@
 //! ApiVersions (key 18).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 1 | throttle time |
@@ -41,7 +41,7 @@ pub async fn handle(context: &RequestContext, request: ApiVersionsRequest) -> Ap
     }
 }
 
-/// Why a client is refused: it says badly who it is, or it means another node.
+/// Why a client is rejected: its description of itself is invalid, or it expects another node.
 fn refusal(
     version: i16,
     request: &ApiVersionsRequest,
@@ -61,7 +61,7 @@ fn refusal(
     mistaken.then_some(ErrorCode::RebootstrapRequired)
 }
 
-/// Notes what a client says of its software, for who asks for its metrics. Longer names than any are cut.
+/// Records the client's software name and version for its metrics. Overlong values are truncated.
 fn remember_software(context: &RequestContext, request: ApiVersionsRequest) {
     const LENGTH_MAX: usize = 100;
     let (mut name, mut version) = (request.client_software_name, request.client_software_version);
@@ -69,7 +69,7 @@ fn remember_software(context: &RequestContext, request: ApiVersionsRequest) {
         // They are ASCII.
         name.truncate(LENGTH_MAX);
         version.truncate(LENGTH_MAX);
-        // Whoever says it again says the same.
+        // A repeated request has the same values, so the first ones are kept.
         let _ = context.peer.software.set((name, version));
     }
 }
@@ -130,7 +130,7 @@ fn row(key: ApiKey, versions: &RangeInclusive<i16>) -> ApiVersion {
     }
 }
 
-/// The answer to a version of ApiVersions that is not served, in version 0.
+/// The response to a version of ApiVersions that is not served, in version 0.
 pub fn unsupported() -> ApiVersionsResponse {
     let versions = versions_of(ApiKey::ApiVersions).unwrap_or(VERSIONS);
     ApiVersionsResponse {

@@ -1,10 +1,10 @@
 //! CreateTopics (key 19).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 2 | the oldest served |
 //! | 4 | -1 for the default number of partitions and replicas (KIP-464) |
-//! | 5 | flexible; partitions, replicas and configs in the answer (KIP-525) |
+//! | 5 | flexible; partitions, replicas and configs in the response (KIP-525) |
 //! | 7 | topic id (KIP-516) |
 //!
 //! Deviations: the topics of the coordinators can be created only with configs that suit them. With a tagged field
@@ -29,7 +29,7 @@ use crate::response::brief;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 2..=7;
 
-/// Creates topics; each has its own answer, in the order of the request.
+/// Creates topics. Each has its own result, in the order of the request.
 pub async fn handle(
     context: &RequestContext,
     request: CreateTopicsRequest,

@@ -1,6 +1,6 @@
 //! DeleteTopics (key 20).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served |
 //! | 4 | flexible |
@@ -24,7 +24,7 @@ use crate::response::brief;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 1..=6;
 
-/// Deletes topics; each has its own answer.
+/// Deletes topics. Each has its own result.
 pub async fn handle(
     context: &RequestContext,
     request: DeleteTopicsRequest,
@@ -94,7 +94,7 @@ pub async fn handle(
 
 type Named = (Option<String>, Uuid);
 
-/// What is named once, and what is named more than once: that is refused, and stays.
+/// Separates the topics that are named once from the repeated ones, which are rejected and not deleted.
 fn once(asked: Vec<Named>) -> (Vec<Named>, Vec<Named>) {
     let mut times: HashMap<Named, usize> = HashMap::new();
     for named in &asked {

@@ -1,6 +1,6 @@
 //! DeleteRecords (key 21).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 2 | flexible |

@@ -1,6 +1,6 @@
 //! InitProducerId (key 22).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 2 | flexible |
@@ -25,7 +25,7 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=5;
 
-/// Hands out a producer id that nobody else has or had, or a newer epoch of a transactional id's.
+/// Allocates a producer id that was never used, or bumps the epoch of a transactional id.
 pub async fn handle(
     context: &RequestContext,
     request: InitProducerIdRequest,

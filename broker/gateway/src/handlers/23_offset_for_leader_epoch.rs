@@ -1,6 +1,6 @@
 //! OffsetForLeaderEpoch (key 23).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 2 | the oldest served: current leader epoch (KIP-320) |
 //! | 3 | replica id |
@@ -24,7 +24,7 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 2..=4;
 
-/// Tells where leader epochs ended, so that a client sees what was truncated.
+/// Returns the end offsets of leader epochs, from which a client detects truncation.
 pub async fn handle(
     context: &RequestContext,
     request: OffsetForLeaderEpochRequest,

@@ -1,6 +1,6 @@
 //! AddPartitionsToTxn (key 24).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served: one transaction, from its producer |
 //! | 2 | PRODUCER_FENCED |

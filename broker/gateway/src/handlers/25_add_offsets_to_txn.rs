@@ -1,6 +1,6 @@
 //! AddOffsetsToTxn (key 25).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 2 | PRODUCER_FENCED |

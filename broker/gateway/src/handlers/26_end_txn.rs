@@ -1,6 +1,6 @@
 //! EndTxn (key 26).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 2 | PRODUCER_FENCED |
@@ -8,9 +8,9 @@
 //! | 4 | TRANSACTION_ABORTABLE (KIP-890) |
 //! | 5 | transactions version 2: the producer's next id and epoch come back |
 //!
-//! Deviations: in version 5, a producer that ends its next transaction while the markers of the last one are
-//! still written is told CONCURRENT_TRANSACTIONS, and comes again. Kafka says PRODUCER_FENCED, though nobody
-//! else has the id.
+//! Deviations: in version 5, a producer that ends a transaction while the previous one's markers are still being
+//! written gets CONCURRENT_TRANSACTIONS, and retries. Kafka returns PRODUCER_FENCED, although no other producer has
+//! the id.
 
 use std::ops::RangeInclusive;
 

@@ -1,6 +1,6 @@
 //! WriteTxnMarkers (key 27).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served: flexible |
 //! | 2 | the transaction's version (KIP-1228) |

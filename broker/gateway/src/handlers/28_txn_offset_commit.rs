@@ -1,6 +1,6 @@
 //! TxnOffsetCommit (key 28).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 2 | leader epoch (KIP-320) |
@@ -91,8 +91,8 @@ async fn commit(
     coordinator.commit_in_transaction(commit, producer, guard).await
 }
 
-/// What a refusal is called. What passes by itself makes clients ask again and look for no other
-/// coordinator; those before version 2 stumble over one that loads.
+/// Maps a transient error to a code that clients retry at the same coordinator. Clients before version 2 cannot
+/// handle COORDINATOR_LOAD_IN_PROGRESS.
 fn in_words_of(api_version: i16, code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress => {

@@ -1,6 +1,6 @@
 //! CreateAcls (key 30).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served: prefixed patterns (KIP-290) |
 //! | 2 | flexible |

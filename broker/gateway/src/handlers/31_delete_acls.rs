@@ -1,6 +1,6 @@
 //! DeleteAcls (key 31).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served: prefixed patterns (KIP-290) |
 //! | 2 | flexible |

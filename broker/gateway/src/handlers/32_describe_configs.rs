@@ -1,6 +1,6 @@
 //! DescribeConfigs (key 32).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served: synonyms, source |
 //! | 3 | type and documentation |

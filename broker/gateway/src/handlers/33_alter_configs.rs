@@ -1,6 +1,6 @@
 //! AlterConfigs (key 33): replaces all settings of a resource. Clients use IncrementalAlterConfigs.
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 2 | flexible |

@@ -1,12 +1,12 @@
 //! AlterReplicaLogDirs (key 34).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served (KIP-113) |
 //! | 2 | flexible |
 //!
-//! A partition without a replica here is made in that directory once it comes, and answered
-//! REPLICA_NOT_AVAILABLE. Deviations: none known.
+//! A partition without a replica here gets REPLICA_NOT_AVAILABLE, and is created in that directory if it is assigned
+//! later. Deviations: none known.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -26,7 +26,7 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 1..=2;
 
-/// Begins to move replicas to other log directories; each has its own answer.
+/// Starts moving replicas to other log directories. Each has its own result.
 pub async fn handle(
     context: &RequestContext,
     request: AlterReplicaLogDirsRequest,

@@ -1,6 +1,6 @@
 //! DescribeLogDirs (key 35).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served |
 //! | 2 | flexible |

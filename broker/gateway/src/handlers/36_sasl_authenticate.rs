@@ -1,6 +1,6 @@
 //! SaslAuthenticate (key 36).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-152) |
 //! | 1 | the session's lifetime (KIP-368) |

@@ -1,6 +1,6 @@
 //! CreatePartitions (key 37).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 2 | flexible |
@@ -24,7 +24,7 @@ use crate::response::brief;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=3;
 
-/// Adds partitions to topics; each has its own answer.
+/// Adds partitions to topics. Each topic has its own result.
 pub async fn handle(
     context: &RequestContext,
     request: CreatePartitionsRequest,

@@ -1,6 +1,6 @@
 //! RenewDelegationToken (key 39).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the oldest served (KIP-48) |
 //! | 2 | flexible |

@@ -1,6 +1,6 @@
 //! DeleteGroups (key 42).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served |
 //! | 2 | flexible |

@@ -1,6 +1,6 @@
 //! ElectLeaders (key 43).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | preferred leaders (KIP-183) |
 //! | 1 | unclean elections (KIP-460) |

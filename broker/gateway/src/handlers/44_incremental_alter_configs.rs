@@ -1,6 +1,6 @@
 //! IncrementalAlterConfigs (key 44).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-339) |
 //! | 1 | flexible |

@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments (key 45).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-455) |
 //! | 1 | whether the replication factor may change (KIP-860) |
@@ -26,7 +26,7 @@ use crate::response::brief;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=1;
 
-/// Moves replicas, or takes moves back; each partition has its own answer.
+/// Starts or cancels reassignments. Each partition has its own result.
 pub async fn handle(
     context: &RequestContext,
     request: AlterPartitionReassignmentsRequest,

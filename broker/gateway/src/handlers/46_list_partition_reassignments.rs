@@ -1,6 +1,6 @@
 //! ListPartitionReassignments (key 46).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-455) |
 //!
@@ -23,7 +23,7 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=0;
 
-/// Lists the reassignments under way, of all partitions or of those asked for.
+/// Lists the reassignments in progress, of all partitions or of the requested ones.
 pub async fn handle(
     context: &RequestContext,
     request: ListPartitionReassignmentsRequest,

@@ -1,6 +1,6 @@
 //! OffsetDelete (key 47).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-496) |
 //!
@@ -41,7 +41,7 @@ pub async fn handle(
     let image = context.node().image.get();
     let mut answers = Vec::new();
     let mut wanted = Vec::new();
-    // For each topic wanted, its partitions that are not there.
+    // For each requested topic, the partitions that do not exist.
     let mut absent: Vec<Vec<(i32, ErrorCode)>> = Vec::new();
     for topic in request.topics {
         let indexes = topic.partitions.iter().map(|p| p.partition_index);

@@ -1,11 +1,11 @@
 //! DescribeClientQuotas (key 48).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-546) |
 //! | 1 | flexible |
 //!
-//! Deviations: none known. Which quotas bound anybody says [`crate::quotas`].
+//! Deviations: none known. [`crate::quotas`] describes which quotas are enforced.
 
 use std::ops::RangeInclusive;
 

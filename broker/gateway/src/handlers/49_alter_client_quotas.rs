@@ -1,6 +1,6 @@
 //! AlterClientQuotas (key 49).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-546) |
 //! | 1 | flexible |

@@ -1,6 +1,6 @@
 //! DescribeUserScramCredentials (key 50).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-554) |
 //!

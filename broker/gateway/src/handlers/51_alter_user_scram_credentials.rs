@@ -1,6 +1,6 @@
 //! AlterUserScramCredentials (key 51).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-554) |
 //!

@@ -1,12 +1,12 @@
 //! DescribeQuorum (key 55).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-595) |
 //! | 1 | fetch and caught-up times (KIP-836) |
 //! | 2 | directory ids, nodes and their endpoints (KIP-853) |
 //!
-//! Any node answers, with what the leader says. Deviations: none known.
+//! Any node responds, with the leader's status. Deviations: none known.
 
 use std::ops::RangeInclusive;
 
@@ -73,8 +73,8 @@ pub async fn handle(
     DescribeQuorumResponse { topics: vec![topic], nodes, ..Default::default() }
 }
 
-/// Where the voters are reached: at their controllers' listener, or, where they do not say, at their
-/// brokers' listeners, where a controller answers as well.
+/// The voters' endpoints: their controller listeners or, if those are unknown, their broker listeners, which also
+/// serve the controller's APIs.
 fn nodes(context: &RequestContext, status: &QuorumStatus) -> Vec<Node> {
     let image = context.node().image.get();
     let names = &context.node().config.network.controller_listener_names;

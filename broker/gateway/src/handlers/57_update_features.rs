@@ -1,10 +1,10 @@
 //! UpdateFeatures (key 57).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-584) |
 //! | 1 | kinds of downgrade, validation only (KIP-778) |
-//! | 2 | one answer for all features (KIP-1022) |
+//! | 2 | one response for all features (KIP-1022) |
 //!
 //! All features are changed or none, so that a refusal is the whole request's in every version.
 //! Deviations: lowering a level that may be in use needs an unsafe downgrade.

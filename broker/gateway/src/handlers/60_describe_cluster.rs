@@ -1,6 +1,6 @@
 //! DescribeCluster (key 60).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-700) |
 //! | 1 | endpoint type: brokers or controllers (KIP-919) |

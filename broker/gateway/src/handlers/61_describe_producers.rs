@@ -1,6 +1,6 @@
 //! DescribeProducers (key 61).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-664) |
 //!
@@ -22,7 +22,7 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=0;
 
-/// Tells which idempotent producers a partition remembers.
+/// Returns the idempotent producers for which partitions have state.
 pub async fn handle(
     context: &RequestContext,
     mut request: DescribeProducersRequest,

@@ -1,6 +1,6 @@
 //! UnregisterBroker (key 64).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-500) |
 //!
@@ -19,7 +19,7 @@ use crate::response::brief;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=0;
 
-/// Forgets a broker for good.
+/// Removes a broker's registration permanently.
 pub async fn handle(
     context: &RequestContext,
     request: UnregisterBrokerRequest,

@@ -1,6 +1,6 @@
 //! DescribeTransactions (key 65).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one: KIP-664 |
 //!
@@ -20,7 +20,7 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=0;
 
-/// Tells how transactional ids stand.
+/// Returns the state of transactional ids.
 pub async fn handle(
     context: &RequestContext,
     mut request: DescribeTransactionsRequest,

@@ -1,6 +1,6 @@
 //! ListTransactions (key 66).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served: KIP-664 |
 //! | 1 | filter by duration (KIP-994) |
@@ -39,7 +39,7 @@ pub async fn handle(
         producer_ids: request.producer_id_filters,
         duration_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
     };
-    // Who names only states that do not exist wants none of those that do.
+    // A filter with only unknown states matches nothing.
     let listed = match known.is_empty() && !unknown.is_empty() {
         true => Ok(Vec::new()),
         false => list(context, filter, request.transactional_id_pattern).await,

@@ -1,12 +1,12 @@
 //! ConsumerGroupHeartbeat (key 68).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-848) |
 //! | 1 | subscription by a pattern; a member chooses its own id (KIP-1082) |
 //!
-//! Deviations: `group.consumer.heartbeat.interval.ms` is the longest interval. A member that waits for
-//! something is asked to come back after 0.5 s, others after 1 s where there are few.
+//! Deviations: `group.consumer.heartbeat.interval.ms` is the longest interval. A member that waits for partitions
+//! gets 0.5 s, and other members of small groups get 1 s.
 
 use std::ops::RangeInclusive;
 

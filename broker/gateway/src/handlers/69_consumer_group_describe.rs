@@ -1,12 +1,12 @@
 //! ConsumerGroupDescribe (key 69).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-848) |
 //! | 1 | whether a member speaks the classic protocol (KIP-1099) |
 //!
-//! Deviations: of a classic group the message says, as of none, that it is not found; Kafka calls it no
-//! consumer group. Clients ask DescribeGroups after either.
+//! Deviations: the error message for a classic group says that it was not found; Kafka's says that it is not a
+//! consumer group. Clients fall back to DescribeGroups after either.
 
 use std::ops::RangeInclusive;
 

@@ -1,6 +1,6 @@
 //! GetTelemetrySubscriptions (key 71): what a client is to push of its own metrics.
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-714) |
 //!
@@ -20,11 +20,11 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=0;
 
-/// How clients may pack their metrics, what they should prefer first.
+/// The accepted compression types, in order of preference.
 const PACKED: [Compression; 4] =
     [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
-/// Tells a client its subscription. Nobody needs a right to that.
+/// Returns a client's subscription. This needs no permission.
 pub async fn handle(
     context: &RequestContext,
     request: GetTelemetrySubscriptionsRequest,

@@ -1,6 +1,6 @@
 //! PushTelemetry (key 72): a client's own metrics.
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-714) |
 //!

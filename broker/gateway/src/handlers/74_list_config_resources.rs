@@ -1,6 +1,6 @@
 //! ListConfigResources (key 74), once ListClientMetricsResources.
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served: subscriptions for client metrics (KIP-1000) |
 //! | 1 | all kinds of resources (KIP-1142) |
@@ -20,7 +20,7 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=1;
 
-/// The kinds that can be asked for, in the order of the answer.
+/// The kinds that can be asked for, in the order of the response.
 const KINDS: [ConfigResourceType; 5] = [
     ConfigResourceType::Group,
     ConfigResourceType::ClientMetrics,

@@ -1,6 +1,6 @@
 //! DescribeTopicPartitions (key 75).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-966): eligible leader replicas, a cursor |
 //!

@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat (key 76).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the only one (KIP-932) |
 //!

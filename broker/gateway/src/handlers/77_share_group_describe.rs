@@ -1,6 +1,6 @@
 //! ShareGroupDescribe (key 77).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the only one (KIP-932) |
 //!

@@ -1,6 +1,6 @@
 //! ShareFetch (key 78).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the first stable version (KIP-932) |
 //! | 2 | acquire modes (KIP-1206), renewal (KIP-1222) |

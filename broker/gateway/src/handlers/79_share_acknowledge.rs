@@ -1,6 +1,6 @@
 //! ShareAcknowledge (key 79).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 1 | the first stable version (KIP-932) |
 //! | 2 | renewal (KIP-1222) |

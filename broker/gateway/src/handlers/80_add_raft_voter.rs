@@ -1,9 +1,9 @@
 //! AddRaftVoter (key 80).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-853) |
-//! | 1 | whether to answer before the change is committed (KIP-1186) |
+//! | 1 | whether to respond before the change is committed (KIP-1186) |
 //!
 //! Any node takes it to the leader. Deviations: it is always answered once the change is committed;
 //! the new voter's addresses are those with which it follows.

@@ -1,6 +1,6 @@
 //! RemoveRaftVoter (key 81).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-853) |
 //!

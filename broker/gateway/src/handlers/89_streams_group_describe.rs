@@ -1,6 +1,6 @@
 //! StreamsGroupDescribe (key 89).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-1071) |
 //!

@@ -1,6 +1,6 @@
 //! DescribeShareGroupOffsets (key 90).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the oldest served (KIP-932) |
 //! | 1 | lag (KIP-1226) |

@@ -1,6 +1,6 @@
 //! AlterShareGroupOffsets (key 91).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-932) |
 //!

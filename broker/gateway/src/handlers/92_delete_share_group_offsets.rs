@@ -1,6 +1,6 @@
 //! DeleteShareGroupOffsets (key 92).
 //!
-//! | version | what it brought |
+//! | version | changes |
 //! |---|---|
 //! | 0 | the only one (KIP-932) |
 //!

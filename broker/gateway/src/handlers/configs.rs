@@ -16,11 +16,11 @@ pub struct Asked {
     pub resource_type: i8,
     /// Its name.
     pub resource_name: String,
-    /// What to do, or why it makes no sense.
+    /// The operations, or why they are invalid.
     pub operations: Result<Vec<ConfigOperation>, (ErrorCode, String)>,
 }
 
-/// What became of one resource.
+/// The result for one resource.
 #[derive(Debug)]
 pub struct Answer {
     /// As asked.
@@ -33,7 +33,7 @@ pub struct Answer {
     pub message: Option<String>,
 }
 
-/// Authorises every resource and passes the permitted ones on; answers in the request's order.
+/// Authorizes every resource, and passes the permitted ones to the controller. The results are in request order.
 pub async fn alter(
     context: &RequestContext,
     asked: Vec<Asked>,

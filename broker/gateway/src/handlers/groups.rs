@@ -54,8 +54,8 @@ pub fn expected_mirror_state(
     Ok(Some(state))
 }
 
-/// A code as members understand it. After COORDINATOR_NOT_AVAILABLE some give up (Java's consumers when they fetch
-/// offsets, sarama's when they join); after NOT_COORDINATOR all look for the coordinator again.
+/// Maps a code to one that all members retry. After COORDINATOR_NOT_AVAILABLE, Java's consumers give up fetching
+/// offsets and sarama's give up joining. After NOT_COORDINATOR, all look up the coordinator again.
 pub const fn as_members_know(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
@@ -80,7 +80,7 @@ pub fn name_topic(
     Ok((topic.name.to_string(), id))
 }
 
-/// What the coordinators of groups say when `ask` has them describe those.
+/// Describes each distinct group by calling `ask` with its coordinator.
 pub async fn describe<T>(
     context: &RequestContext,
     mut group_ids: Vec<String>,
@@ -98,7 +98,7 @@ pub async fn describe<T>(
     described
 }
 
-/// The operations that the requester may do to a group, if that is wanted (KIP-430).
+/// The requester's authorized operations on a group, if they were requested (KIP-430).
 pub fn operations(context: &RequestContext, group_id: &str, wanted: bool) -> i32 {
     match wanted {
         true => context.authorized_operations(ResourceKind::Group, group_id),
@@ -106,8 +106,8 @@ pub fn operations(context: &RequestContext, group_id: &str, wanted: bool) -> i32
     }
 }
 
-/// Of offsets to be committed those that the coordinator is to see, and an answer for each partition of the
-/// request: none yet for what is passed on, for the others why they are refused.
+/// Returns the offsets to pass to the coordinator, and a result for each partition of the request: no error yet for
+/// those that are passed on, and the reason for those that are rejected.
 pub fn admit_offsets(
     context: &RequestContext,
     coordinator: &Result<GroupHandle, ErrorCode>,
@@ -137,7 +137,7 @@ pub fn admit_offsets(
     (passed_on, answers)
 }
 
-/// A topic with those of its partitions that are there; the others are refused in `answer`.
+/// Returns the topic with its existing partitions. The others get an error in `answer`.
 fn admit_topic(
     context: &RequestContext,
     image: &MetadataImage,
@@ -159,7 +159,8 @@ fn admit_topic(
     Ok(CommitTopic { topic, topic_id, partitions })
 }
 
-/// Puts what the coordinator said of the offsets that were passed on in its places.
+/// Fills in the coordinator's results for the partitions that [`admit_offsets`] passed on, which are in the same
+/// order.
 pub fn answer_offsets(answers: &mut [TopicErrors], said: Result<Vec<TopicErrors>, ErrorCode>) {
     let partitions = answers.iter_mut().flat_map(|topic| &mut topic.partitions);
     let open = partitions.filter(|(_, error)| *error == ErrorCode::None);

@@ -99,8 +99,8 @@ pub fn topic(image: &MetadataImage, name: &str, id: Uuid) -> Result<Arc<TopicIma
     image.topic_by_id(id).cloned().ok_or(ErrorCode::UnknownTopicId)
 }
 
-/// Finds a topic that the requester may do `operation` to. A name that is not known is refused like
-/// one that may not be touched, so that a refusal does not tell what is there.
+/// Finds a topic on which the requester may perform `operation`. Without that permission, the error is the same
+/// whether or not the topic exists, so that it reveals nothing.
 ///
 /// # Errors
 /// As [`topic`], `UNKNOWN_TOPIC_ID` for a zero id, and `TOPIC_AUTHORIZATION_FAILED`.
@@ -127,7 +127,7 @@ pub fn permitted(
     }
 }
 
-/// Who leads a partition, as the image says.
+/// A partition's leader according to the metadata image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leader {
     /// The leader's id, -1 for none.
@@ -153,7 +153,7 @@ pub fn route(
     })
 }
 
-/// Who leads a partition by the image, for the `current_leader` of an answer.
+/// Returns a partition's leader according to the metadata image, for a response's `current_leader`.
 pub fn leader(context: &RequestContext, topic: &TopicImage, partition: PartitionId) -> Leader {
     topic.partition(partition).map_or(Leader { id: -1, epoch: -1 }, |partition| Leader {
         id: context.node().leader_for_clients(partition),
@@ -161,7 +161,7 @@ pub fn leader(context: &RequestContext, topic: &TopicImage, partition: Partition
     })
 }
 
-/// Where a client that came by a listener finds a node: host, port and rack.
+/// Returns a node's host, port and rack for the clients of a listener.
 pub fn endpoint(
     image: &MetadataImage,
     node: NodeId,

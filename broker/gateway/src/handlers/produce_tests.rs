@@ -3,7 +3,7 @@ use odeon_kernel::ByteBudget;
 use super::*;
 
 #[test]
-fn records_make_room_once_they_are_written_and_the_rest_of_it_once_they_are_answered() {
+fn records_release_their_budget_when_written_and_the_rest_with_the_response() {
     let budget = ByteBudget::new(100_000);
     let mut permit = budget.try_acquire(80_000).expect("all of it is free");
     let partition = |index| produce_request::PartitionProduceData {

@@ -1,5 +1,5 @@
-//! What the handlers of transaction APIs share: finding the coordinator, with authorisation, and having
-//! it vouch for a transaction before a partition takes its first records.
+//! What the handlers of transaction APIs share: authorizing and finding the coordinator, and verifying a transaction
+//! with it before a partition accepts the first records.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub fn allowed(context: &RequestContext, operation: Operation, id: &str) -> Resu
     }
 }
 
-/// `PRODUCER_FENCED` in the words of a version that may not know it.
+/// Replaces `PRODUCER_FENCED` for a version that does not have that code.
 pub fn fenced(code: ErrorCode, is_known: bool) -> ErrorCode {
     match code {
         ErrorCode::ProducerFenced if !is_known => ErrorCode::InvalidProducerEpoch,
@@ -43,7 +43,7 @@ pub fn fenced(code: ErrorCode, is_known: bool) -> ErrorCode {
     }
 }
 
-/// What a version of Produce or TxnOffsetCommit says of its client.
+/// The client's transaction protocol, as the version of Produce or TxnOffsetCommit implies it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
     /// It has added the partitions to the transaction itself.
@@ -72,14 +72,14 @@ impl Support {
     }
 }
 
-/// Whether partitions' leaders ask the coordinator at all: always where it is to add partitions.
+/// Whether leaders verify transactions with the coordinator. They always do if it must add the partitions.
 pub fn asks(context: &RequestContext, support: Support) -> bool {
     const SETTING: &str = "transaction.partition.verification.enable";
     support == Support::Implicit || context.node().broker_text(SETTING).as_deref() != Some("false")
 }
 
-/// Has the coordinator vouch for a producer's transaction in these partitions; where the client leaves
-/// it to the broker, they are added. A code for each, in the words that its client expects.
+/// Verifies with the coordinator that these partitions are in a producer's transaction, or adds them if the client
+/// leaves that to the broker. Returns a code for each that the client's version understands.
 pub async fn vouch(
     context: &RequestContext,
     transactional_id: &str,
@@ -104,8 +104,8 @@ pub async fn vouch(
     Ok(codes.collect())
 }
 
-/// How long a question is repeated while a producer's last transaction still ends, and after which
-/// pauses: a client's own are longer.
+/// How long a verification is retried while the producer's previous transaction is ending, and the backoff. The
+/// broker retries because a client's own backoff is longer.
 pub fn patience(context: &RequestContext) -> (Duration, Duration) {
     let setting = |name: &str| {
         let ms = context.node().broker_number(name).unwrap_or(0);

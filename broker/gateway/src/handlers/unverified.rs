@@ -1,5 +1,5 @@
-//! Batches that may begin a transaction in their partition: they are appended once the transaction's
-//! coordinator has vouched for it (KIP-890).
+//! Batches that may begin a transaction in their partition. They are appended after the coordinator has verified the
+//! transaction (KIP-890).
 
 use odeon_actors::partition::{Acks, AppendError, Appended, Guard, Origin, Route};
 use odeon_actors::producer_ids::Producer;
@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 use super::transactions::{self, Support};
 use crate::context::RequestContext;
 
-/// The answer of a partition's leader to come.
+/// The pending reply of a partition's leader.
 pub type Receiver = oneshot::Receiver<Result<Appended, AppendError>>;
 
-/// A batch on its way to its leader.
+/// A batch that is not yet passed to its leader.
 #[derive(Debug)]
 pub struct Unverified {
     /// The leader.
@@ -40,7 +40,7 @@ impl Unverified {
     }
 }
 
-/// What a version of Produce says of its client.
+/// The transaction protocol that a version of Produce implies.
 pub fn support(api_version: i16) -> Support {
     match api_version {
         ..=10 => Support::Adds,
@@ -49,8 +49,7 @@ pub fn support(api_version: i16) -> Support {
     }
 }
 
-/// Appends a batch whose transaction is open in its partition; gives it back if the coordinator has to
-/// vouch for it first.
+/// Appends a batch whose transaction is open in its partition. Returns the batch if it needs verification first.
 ///
 /// # Errors
 /// `INVALID_PRODUCER_EPOCH`, `NOT_LEADER_OR_FOLLOWER`.
@@ -64,7 +63,7 @@ pub fn append_open(
     })
 }
 
-/// Asks the coordinator, and appends what it vouches for. The answers have the batches' order.
+/// Verifies the batches with the coordinator, and appends those that pass. The results are in the batches' order.
 pub async fn append(
     context: &RequestContext,
     transactional_id: &str,
@@ -76,7 +75,7 @@ pub async fn append(
     let until = clock.monotonic() + patience;
     let partitions: Vec<TopicPartition> = batches.iter().map(Unverified::partition).collect();
     loop {
-        // What ends the transaction from now on makes these void.
+        // The guards are taken before the verification, so that a transaction that ends meanwhile invalidates them.
         let guards: Vec<_> = batches.iter().map(|one| one.guard(support)).collect();
         let asked = match producer_of(&batches) {
             Err(code) => Err(code),
@@ -116,8 +115,7 @@ fn producer_of(batches: &[Unverified]) -> Result<Producer, ErrorCode> {
     }
 }
 
-/// What the coordinator's refusal is called in an answer to Produce. Clients send again after
-/// `NOT_ENOUGH_REPLICAS`, and look for no other leader.
+/// Maps the coordinator's error to one for Produce. After `NOT_ENOUGH_REPLICAS`, clients retry at the same leader.
 fn refusal(code: ErrorCode, support: Support) -> AppendError {
     let is_passing = match code {
         ErrorCode::ConcurrentTransactions => support != Support::Implicit,

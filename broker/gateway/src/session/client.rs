@@ -1,4 +1,4 @@
-//! One client's session: its partitions in fetch order, what it was told last, and which partitions are due. Pure.
+//! One client's session: its partitions in fetch order, the state last reported, and which partitions are due. Pure.
 //!
 //! A fetch reads only the partitions that are *due*. A partition stops being due when a fetch finds it idle, and is
 //! due again when the client changes it or when it is [woken](Session::wake). If every change of a partition's
@@ -18,16 +18,16 @@ pub struct TopicRef {
     pub id: Uuid,
 }
 
-/// What a client wants of one partition.
+/// A client's fetch parameters for one partition.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Wanted {
     /// The topic.
     pub topic: TopicRef,
     /// The partition's index.
     pub partition: i32,
-    /// The first offset wanted.
+    /// The first offset to read.
     pub fetch_offset: i64,
-    /// At most so many bytes, but never less than one batch.
+    /// The size limit. At least one batch is returned regardless.
     pub max_bytes: i32,
     /// The client's idea of the leader epoch, -1 for none.
     pub current_leader_epoch: i32,
@@ -35,7 +35,7 @@ pub struct Wanted {
     pub last_fetched_epoch: i32,
 }
 
-/// What the client was told last, so that unchanged partitions can be left out.
+/// The state last reported to the client, so that unchanged partitions can be omitted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Told {
     /// The high watermark.
@@ -166,7 +166,7 @@ impl<W: Default> Session<W> {
             return true;
         };
         let has_changed = entry.told != Some(found.told);
-        // An error is repeated until it is gone, so it never counts as told.
+        // An error is repeated until it is gone, so it never counts as reported.
         entry.told = (found.told.error_code == 0).then_some(found.told);
         if found.has_payload {
             self.due.remove(&entry.order);

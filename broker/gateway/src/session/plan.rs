@@ -26,9 +26,9 @@ pub struct Visit {
     pub id: EntryId,
     /// Its position in the session's fetch order; 0 without a session.
     pub order: u64,
-    /// What the client wants of it.
+    /// The client's fetch parameters.
     pub wanted: Wanted,
-    /// What the client was told last.
+    /// The state last reported to the client.
     pub told: Told,
     /// Where it is read, or why it cannot be.
     pub source: Result<Source, ErrorCode>,

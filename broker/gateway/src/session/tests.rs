@@ -84,7 +84,7 @@ fn a_final_epoch_ends_the_session() {
 }
 
 #[test]
-fn a_full_cache_gives_way_to_larger_sessions_and_drops_stale_ones() {
+fn a_full_cache_admits_larger_sessions_and_evicts_stale_ones() {
     let cache = sessions(1);
     assert_ne!(cache.plan_of(request(0, 0, vec![wanted("a", 0)]), 0).unwrap().session_id, 0);
     assert_eq!(cache.plan_of(request(0, 0, vec![wanted("b", 0)]), 1).unwrap().session_id, 0);
@@ -176,7 +176,7 @@ fn a_session_that_grows_over_the_bound_ends() {
 }
 
 #[test]
-fn without_a_session_every_partition_comes_first_now_and_then() {
+fn without_a_session_every_partition_is_sometimes_read_first() {
     let sessions = sessions(0);
     let mut came_first = [0; 3];
     for _ in 0..300 {

@@ -18,7 +18,7 @@ pub(super) struct Labels {
 }
 
 impl Labels {
-    /// What tells a client from others.
+    /// The labels that identify a client.
     pub(super) fn of(client: &ClientInstance<'_>) -> Self {
         let mut labels = Self::default();
         labels.add("client_id", client.client_id);
@@ -71,10 +71,10 @@ fn legal_name(name: &str) -> String {
     }
 }
 
-/// What is said of a metric's values.
+/// A metric's type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// They only grow, unless the client starts anew.
+    /// The values only grow, unless the client restarts.
     Counter,
     Gauge,
 }
@@ -93,7 +93,7 @@ pub(super) struct Exposition {
 }
 
 impl Exposition {
-    /// How much text it is.
+    /// The size of the text.
     pub(super) fn text_bytes(&self) -> usize {
         self.text_bytes
     }

@@ -1,5 +1,4 @@
-//! The clients that are remembered, and what they pushed last. Pure, and bounded: those go first that
-//! were not heard of for the longest time.
+//! The known clients and their latest metrics. Pure and bounded: the client that was idle longest is evicted first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,12 +14,12 @@ use super::{Offer, Turn};
 const INSTANCES_MAX: usize = 16_384;
 /// The text of all their metrics at most.
 const TEXT_MAX_BYTES: usize = 64 << 20;
-/// How often those are looked for who are silent for too long.
+/// How often idle clients are evicted.
 const SWEEP: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct Instance {
-    /// Address and port: what was said on another connection no longer counts.
+    /// The client's address and port. A new connection resets its schedule.
     connection: (String, u16),
     turn: Turn,
     heard: Duration,
@@ -36,8 +35,7 @@ pub(super) struct Instances {
 }
 
 impl Instances {
-    /// The turn of a client that speaks now. It begins anew with another connection, and when the client
-    /// is told something else.
+    /// Returns the schedule of a client that has sent a request. A new connection or subscription resets it.
     pub(super) fn turn(
         &mut self,
         client: &ClientInstance<'_>,
@@ -157,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_was_silent_for_longest_makes_room() {
+    fn the_client_that_was_idle_longest_is_evicted() {
         let mut instances = Instances::default();
         let at = |number: u32| Duration::from_millis(u64::from(number));
         let count = u32::try_from(INSTANCES_MAX).unwrap();

@@ -95,9 +95,9 @@ fn a_client_asks_pushes_and_is_read() {
     assert_eq!(telemetry.prometheus(gone), "", "a silent client is gone");
 }
 
-/// Each step: the time in seconds, what is done, what comes of it.
+/// Each step has the time in seconds, the request and its expected result.
 #[test]
-fn clients_speak_once_an_interval_and_after_what_they_could_not_know() {
+fn clients_may_send_once_per_interval_and_after_a_subscription_change() {
     let (telemetry, mut image) = (telemetry(), image("a"));
     let instance_id = Uuid([7; 16]);
     let ask = |image: &MetadataImage, port, second| {
@@ -116,7 +116,7 @@ fn clients_speak_once_an_interval_and_after_what_they_could_not_know() {
     assert_eq!(push(&image, &offer, 1, 111, false), Err(throttled));
     assert_eq!(push(&image, &offer, 1, 112, false), Ok(()));
 
-    // Something else is wanted: it learns that from its next push, and asks at once.
+    // The subscription changes. The client learns that from its next push, and requests the new one immediately.
     image = self::image("b");
     let unknown = "UNKNOWN_SUBSCRIPTION_ID";
     assert_eq!(push(&image, &offer, 1, 122, false), Err(unknown));

@@ -8,7 +8,7 @@ use odeon_records::Compression;
 
 use super::Offer;
 
-/// A client's place between its last request and its next, for one offer.
+/// When a client may send its next request under one subscription.
 ///
 /// Kafka: `ClientMetricsInstance`.
 #[derive(Debug)]
@@ -19,9 +19,10 @@ pub(super) struct Turn {
     spoke: Option<Duration>,
     /// When it last pushed in time.
     pushed: Option<Duration>,
-    /// It has asked since it last pushed: it may push at once, because clients spread their first pushes.
+    /// It has requested the subscription since its last push. It may then push early, because clients jitter their
+    /// first push.
     has_asked: bool,
-    /// Its last push failed for want of what it learns by asking: it may ask at once.
+    /// Its last push failed because it lacks the current subscription, so it may request that immediately.
     must_ask: bool,
     has_ended: bool,
 }
@@ -41,12 +42,12 @@ impl Turn {
         }
     }
 
-    /// Whether it is about what a client is told now.
+    /// Whether this schedule belongs to the client's current subscription.
     pub(super) fn is_of(&self, offer: &Offer) -> bool {
         self.subscription_id == offer.subscription_id
     }
 
-    /// How long a client of this kind may be silent and is still remembered.
+    /// How long the client may be idle before it is evicted.
     pub(super) fn patience(&self) -> Duration {
         const LEAST: Duration = Duration::from_secs(60);
         LEAST.max(self.interval * 3)
@@ -56,7 +57,7 @@ impl Turn {
         last.is_none_or(|last| now.saturating_sub(last) >= self.interval)
     }
 
-    /// The client asks.
+    /// Records a request for the subscription.
     ///
     /// # Errors
     /// `THROTTLING_QUOTA_EXCEEDED`: too early.
@@ -69,7 +70,7 @@ impl Turn {
         Ok(())
     }
 
-    /// The client pushes. How its metrics are packed.
+    /// Validates and records a push, and returns its compression type.
     ///
     /// # Errors
     /// As [`Telemetry::push`](super::Telemetry::push).
