@@ -13,7 +13,7 @@ use odeon_log::Log;
 use odeon_model::{NodeId, TieredStats, TopicId, TopicPartition};
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::records::batch;
-use odeon_tests::{ClusterBuilder, TestCluster};
+use odeon_tests::{ClusterBuilder, TestCluster, poll_every};
 
 mod clones;
 mod deletion;
@@ -149,18 +149,16 @@ impl Tiered {
     }
 
     async fn until(&self, what: &str, condition: impl Fn() -> bool) {
-        let clock = self.cluster.clock();
-        let deadline = clock.monotonic() + Duration::from_secs(30);
-        while !condition() {
-            assert!(
-                clock.monotonic() < deadline,
-                "{what}: {:?}\n{:?}\n{:#?}",
-                self.status(),
-                self.manifest(),
-                self.keys("/0/")
-            );
-            clock.sleep(Duration::from_millis(20)).await;
-        }
+        let interval = Duration::from_millis(20);
+        let has_held =
+            poll_every(&self.cluster.clock(), interval, Duration::from_secs(30), condition).await;
+        assert!(
+            has_held,
+            "{what}: {:?}\n{:?}\n{:#?}",
+            self.status(),
+            self.manifest(),
+            self.keys("/0/")
+        );
     }
 
     /// Waits until the leader's closed segments are only in the bucket, and that has no unlisted objects.

@@ -6,8 +6,9 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use odeon_launcher::poll_every;
 use odeon_tests::process::{NodeProcess, binary};
 use serde_json::Value;
 
@@ -87,12 +88,9 @@ impl Shell {
 }
 
 /// Polls until a condition holds.
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < Duration::from_secs(60), "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+fn until(what: &str, holds: impl FnMut() -> bool) {
+    let has_held = poll_every(Duration::from_millis(20), Duration::from_secs(60), holds);
+    assert!(has_held, "timed out waiting until {what}");
 }
 
 fn lines(count: usize) -> String {

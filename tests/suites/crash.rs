@@ -38,7 +38,7 @@ mod steady;
 mod upgrade;
 
 /// A number that the environment may set, for longer runs.
-fn number(name: &str, otherwise: u64) -> u64 {
+pub(crate) fn number(name: &str, otherwise: u64) -> u64 {
     let set = std::env::var(name).ok();
     set.map_or(otherwise, |text| text.parse().expect("a number"))
 }

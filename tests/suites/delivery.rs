@@ -81,8 +81,7 @@ fn number(partition: i32, value: i64) -> Record {
 }
 
 async fn until(condition: impl AsyncFn() -> bool) {
-    let check = async || condition().await.then_some(()).ok_or(false);
-    odeon_tests::poll("a state of the subscription", TIMEOUT, check).await;
+    odeon_tests::poll_until("a state of the subscription", TIMEOUT, condition).await;
 }
 
 async fn committed(client: &Client, group: &str) -> i64 {

@@ -205,10 +205,8 @@ async fn a_setting_that_is_not_valid_is_named() {
 /// What this process holds: descriptors, threads, and resident memory in KiB.
 fn held() -> (usize, usize, usize) {
     let count = |path| std::fs::read_dir(path).unwrap().count();
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let resident = resident.unwrap().trim().trim_end_matches(" kB");
-    (count("/proc/self/fd"), count("/proc/self/task"), resident.parse().unwrap())
+    let resident = odeon_launcher::status_kib(std::process::id(), "VmRSS:").unwrap();
+    (count("/proc/self/fd"), count("/proc/self/task"), resident as usize)
 }
 
 /// The child process of the next test, in which nothing else runs.
@@ -250,10 +248,8 @@ fn nodes_come_and_go() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn stopped_nodes_leak_no_resources() {
-    let inner = ["embedded::nodes_come_and_go", "--exact", "--ignored", "--nocapture"];
     let places = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let output = Command::new(std::env::current_exe().unwrap())
-        .args(inner)
+    let output = odeon_launcher::ignored_test("embedded::nodes_come_and_go")
         .current_dir(places[0].path())
         .env("TMPDIR", places[1].path())
         .output()

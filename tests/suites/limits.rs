@@ -64,7 +64,7 @@ fn run(node: &NodeProcess, command: &[&str]) -> String {
 }
 
 fn until(what: &str, is_true: impl Fn() -> bool) {
-    odeon_launcher::poll(TIMEOUT, || is_true().then_some(()).ok_or(())).expect(what);
+    odeon_launcher::poll_until(what, TIMEOUT, is_true);
 }
 
 async fn set_limit(node: &NodeProcess, kind: Kind, max: u64) {
@@ -171,9 +171,7 @@ async fn each_kind_is_rejected_at_a_low_limit_and_the_node_serves_and_restarts_a
 
 /// A line of the process's `/proc/PID/status`, in MiB.
 fn memory_mib(node: &NodeProcess, key: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap();
-    line.split_whitespace().next().unwrap().parse::<u64>().unwrap() >> 10
+    odeon_launcher::status_kib(node.pid(), key).unwrap() >> 10
 }
 
 /// Exhausts the default limits of these kinds on one node with 1 GiB, and prints the counts and the memory.

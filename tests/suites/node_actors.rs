@@ -4,7 +4,7 @@
 #![allow(clippy::disallowed_methods)]
 
 use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use odeon::{ActorContext, ActorSpec, AskError, Node};
 use odeon_client::{ClientError, Record, TransactionalProducer};
@@ -180,18 +180,17 @@ async fn until_actor(
     path: &str,
     condition: impl Fn(&ActorSnapshot) -> bool,
 ) -> ActorSnapshot {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
+    odeon_tests::poll(path, TIMEOUT, async || {
         let root = node.supervisor().snapshot(100, TIMEOUT).await.unwrap();
         let mut names = std::iter::once("Edge").chain(path.split('/'));
-        match names
-            .try_fold(root, |at, name| at.children.into_iter().find(|child| *child.name == *name))
-        {
-            Some(actor) if condition(&actor) => return actor,
-            other => assert!(Instant::now() < deadline, "{other:?}"),
+        let found = names
+            .try_fold(root, |at, name| at.children.into_iter().find(|child| *child.name == *name));
+        match found {
+            Some(actor) if condition(&actor) => Ok(actor),
+            other => Err(format!("{other:?}")),
         }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    })
+    .await
 }
 
 fn failed_with(text: &str) -> impl Fn(&ActorSnapshot) -> bool {

@@ -8,7 +8,7 @@ use odeon_kernel::Rng;
 use odeon_kernel::sim::{self, SimClock};
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
-use odeon_tests::{ClusterBuilder, TestCluster};
+use odeon_tests::{ClusterBuilder, TestCluster, poll_every};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -23,19 +23,12 @@ async fn until(
     what: &str,
     mut holds: impl FnMut(&MetadataImage) -> bool,
 ) -> Result<(), String> {
-    let clock = cluster.clock();
-    let deadline = clock.monotonic() + TIMEOUT;
-    while !cluster.newest_image().is_some_and(|image| holds(&image)) {
-        if clock.monotonic() > deadline {
-            let status = |id| cluster.with_node(id, |node| node.handle().balancer.get());
-            return Err(format!(
-                "timed out waiting until {what}: {:?}",
-                cluster.controller().and_then(status)
-            ));
-        }
-        clock.sleep(Duration::from_millis(50)).await;
+    let condition = || cluster.newest_image().is_some_and(|image| holds(&image));
+    if poll_every(&cluster.clock(), Duration::from_millis(50), TIMEOUT, condition).await {
+        return Ok(());
     }
-    Ok(())
+    let status = |id| cluster.with_node(id, |node| node.handle().balancer.get());
+    Err(format!("timed out waiting until {what}: {:?}", cluster.controller().and_then(status)))
 }
 
 fn is_moving(image: &MetadataImage) -> bool {

@@ -10,7 +10,7 @@ use odeon_model::{NodeId, TopicPartition};
 use odeon_protocol::messages::FetchRequest;
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::requests::fetch_request;
-use odeon_tests::{ClusterBuilder, TestCluster, records};
+use odeon_tests::{ClusterBuilder, TestCluster, poll_every, records};
 
 use super::counts::Counts;
 
@@ -88,11 +88,9 @@ impl Tiered {
     }
 
     async fn until(&self, what: &str, holds: impl Fn() -> bool) {
-        for _ in 0..800 {
-            if holds() {
-                return;
-            }
-            self.sleep(50).await;
+        let interval = Duration::from_millis(50);
+        if poll_every(&self.cluster.clock(), interval, Duration::from_secs(40), holds).await {
+            return;
         }
         let logs = self.cluster.ids().map(|id| self.log(id).map(|log| format!("{:?}", log.view())));
         let (logs, (listed, stored)) = (logs.collect::<Vec<_>>(), self.objects());

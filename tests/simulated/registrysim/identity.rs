@@ -7,6 +7,7 @@ use odeon_actors::tiering::{MemoryStore, StoreFaults};
 use odeon_client::{Admin, Client, ConfigChange, ElectionType};
 use odeon_model::TopicPartition;
 use odeon_tests::damage::Backup;
+use odeon_tests::poll_every;
 
 use super::*;
 use crate::client_machine::observer;
@@ -134,12 +135,10 @@ impl Simulation {
     }
 
     async fn until(&self, condition: impl Fn() -> bool) {
-        let clock = self.cluster.clock();
-        let deadline = clock.monotonic() + Duration::from_secs(60);
-        while !condition() {
-            assert!(clock.monotonic() < deadline, "timed out");
-            clock.sleep(Duration::from_millis(50)).await;
-        }
+        let interval = Duration::from_millis(50);
+        let has_held =
+            poll_every(&self.cluster.clock(), interval, Duration::from_secs(60), condition).await;
+        assert!(has_held, "timed out");
     }
 }
 

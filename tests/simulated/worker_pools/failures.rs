@@ -8,6 +8,7 @@ use odeon_client::{
     ConsumedRecord, ErrorCode, NewTopic, QueueConfig, Record, Reject, Start, Subscription,
     TopicPartition,
 };
+use odeon_tests::poll_every;
 
 use super::{LIMIT, LOCK, Queue, Seen, simulate};
 
@@ -16,11 +17,9 @@ const SECOND: Duration = Duration::from_secs(1);
 impl Queue {
     /// Waits until `count` jobs were seen, for at most `limit`.
     async fn until_seen(&self, seen: &Seen, count: usize, limit: Duration) {
-        let deadline = self.clock.monotonic() + limit;
-        while seen.sorted().len() < count {
-            assert!(self.clock.monotonic() < deadline, "{:?}", seen.sorted());
-            self.clock.sleep(SECOND / 10).await;
-        }
+        let are_seen = || seen.sorted().len() >= count;
+        let has_held = poll_every(&self.clock, SECOND / 10, limit, are_seen).await;
+        assert!(has_held, "{:?}", seen.sorted());
     }
 
     /// Starts a pool whose jobs fail while `is_down`.
@@ -120,11 +119,9 @@ fn jobs_that_fail_quickly_or_slowly_or_cannot_be_decoded_are_kept_and_leave_the_
             let status = queue.client.admin().group_status(&queue.name).await.unwrap();
             assert_eq!(status.share_lags.unwrap().into_values().sum::<u64>(), 64);
             // A job is not listed while it is back in the queue.
-            let deadline = queue.clock.monotonic() + LIMIT;
-            while !format!("{:?}", pool.blocked_records()).contains("cannot decode") {
-                assert!(queue.clock.monotonic() < deadline, "no undecodable job is listed");
-                queue.clock.sleep(SECOND / 10).await;
-            }
+            let is_listed = || format!("{:?}", pool.blocked_records()).contains("cannot decode");
+            let has_held = poll_every(&queue.clock, SECOND / 10, LIMIT, is_listed).await;
+            assert!(has_held, "no undecodable job is listed");
         })
     });
 }

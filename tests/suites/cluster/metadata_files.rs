@@ -8,8 +8,8 @@ use odeon_kernel::disk::Disk;
 use odeon_kernel::sim::{self, SimClock, SimDisk};
 use odeon_kernel::{Rng, spawn};
 use odeon_model::NodeId;
-use odeon_tests::TestCluster;
 use odeon_tests::cluster::ClusterBuilder;
+use odeon_tests::{TestCluster, poll_every};
 
 const LOG: &str = "/data/__cluster_metadata-0";
 const SEGMENT: &str = "/data/__cluster_metadata-0/00000000000000000000.raft";
@@ -62,13 +62,10 @@ async fn until_all_vote(cluster: &TestCluster) {
                 .iter()
                 .all(|voter| meta(voter.node_id).contains(&voter.directory_id.to_string()))
     };
-    for _ in 0..500 {
-        if cluster.ids().all(is_current) {
-            return;
-        }
-        cluster.clock().sleep(Duration::from_millis(20)).await;
-    }
-    panic!("a node did not get its vote back");
+    let all_vote = || cluster.ids().all(is_current);
+    let interval = Duration::from_millis(20);
+    let has_held = poll_every(&cluster.clock(), interval, Duration::from_secs(10), all_vote).await;
+    assert!(has_held, "a node did not get its vote back");
 }
 
 async fn damage_each_file(builder: ClusterBuilder, rng: Arc<Rng>) {

@@ -10,6 +10,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use odeon_kernel::{RealDisk, Rng};
+use odeon_launcher::poll_every;
 use odeon_tests::damage::{Backup, Damage};
 use odeon_tests::process::{ClusterProcess, NodeProcess};
 
@@ -97,18 +98,13 @@ fn segments(node: &NodeProcess, partition: usize) -> Option<Vec<u8>> {
 fn until_repaired(cluster: &ClusterProcess) {
     let started = Instant::now();
     for partition in 0..PARTITIONS {
-        loop {
+        let timeout = REPAIR_TIMEOUT.saturating_sub(started.elapsed());
+        let are_equal = poll_every(Duration::from_millis(200), timeout, || {
             let replicas = cluster.nodes().iter().map(|node| segments(node, partition));
             let replicas: Vec<_> = replicas.collect();
-            if replicas.iter().all(|bytes| bytes.is_some() && *bytes == replicas[0]) {
-                break;
-            }
-            assert!(
-                started.elapsed() < REPAIR_TIMEOUT,
-                "the replicas of {TOPIC}-{partition} differ"
-            );
-            sleep(Duration::from_millis(200));
-        }
+            replicas.iter().all(|bytes| bytes.is_some() && *bytes == replicas[0])
+        });
+        assert!(are_equal, "the replicas of {TOPIC}-{partition} differ");
     }
     cluster.until_healthy();
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use odeon_kernel::Rng;
+use odeon_launcher::poll_every;
 use odeon_records::split_batches;
 use odeon_tests::process::NodeProcess;
 
@@ -68,10 +69,8 @@ fn sigkill_under_load_loses_and_duplicates_no_acknowledged_record() {
             eprintln!("{tally:?} after {:?}: {}", begun.elapsed(), load.ask("status"));
         }
     }
-    let waiting = Instant::now();
-    while load.ask("deleted")["deleted"] == 0 && waiting.elapsed() < Duration::from_secs(60) {
-        sleep(Duration::from_millis(50));
-    }
+    let has_deleted = || load.ask("deleted")["deleted"] != 0;
+    poll_every(Duration::from_millis(50), Duration::from_secs(60), has_deleted);
     let report = load.finish();
     eprintln!("{tally:?} in {:?}, seed {seed}: {report}", begun.elapsed());
     let log = node.log();

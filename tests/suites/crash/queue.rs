@@ -8,14 +8,14 @@ use std::io::Write;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 use odeon_client::{
     AcquiredRecord, Client, Outcome, QueueConfig, Record, Start, TopicPartition, Worker, Workers,
 };
 use odeon_kernel::Rng;
-use odeon_launcher::Process;
+use odeon_launcher::{Process, poll_every};
 use odeon_tests::process::ClusterProcess;
 
 use super::number;
@@ -138,11 +138,9 @@ async fn produce(client: Client, jobs: Range<u64>) {
 }
 
 fn until(what: &str, interval_ms: u64, condition: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < Duration::from_secs(180), "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(interval_ms));
-    }
+    let has_held =
+        poll_every(Duration::from_millis(interval_ms), Duration::from_secs(180), condition);
+    assert!(has_held, "timed out waiting until {what}");
 }
 
 #[test]

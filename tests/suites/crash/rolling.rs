@@ -1,8 +1,8 @@
 //! A rolling restart while clients with default settings run.
 
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use odeon_launcher::poll_every;
 use odeon_tests::process::{ClusterProcess, NodeProcess};
 
 use super::load::{Load, Shape};
@@ -12,16 +12,12 @@ const TIMES: u32 = 2;
 
 /// Waits until all replicas are in sync, as an operator does before restarting the next node.
 pub(crate) fn until_in_sync(cluster: &ClusterProcess) {
-    let begun = Instant::now();
-    loop {
-        let status = cluster.says(&["cluster", "status"]);
-        let partitions = &status["partitions"];
-        if partitions["under_replicated"] == 0 && partitions["offline"] == 0 {
-            return;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(60), "{status}");
-        sleep(Duration::from_millis(50));
-    }
+    let mut status = serde_json::Value::Null;
+    let is_in_sync = poll_every(Duration::from_millis(50), Duration::from_secs(60), || {
+        status = cluster.says(&["cluster", "status"]);
+        status["partitions"]["under_replicated"] == 0 && status["partitions"]["offline"] == 0
+    });
+    assert!(is_in_sync, "{status}");
 }
 
 #[test]

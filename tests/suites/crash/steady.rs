@@ -6,6 +6,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use odeon_launcher::poll_every;
 use odeon_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use odeon_tests::RawConnection;
 use odeon_tests::process::{ClusterProcess, Surroundings, Volume};
@@ -103,11 +104,9 @@ fn full_load_causes_no_election_or_fencing() {
         "size": 100,
     });
     let mut load = Load::script("full.py", &shape);
-    let begun = Instant::now();
-    while load.count("read") == 0 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "nothing is read");
-        sleep(Duration::from_millis(50));
-    }
+    let has_read =
+        poll_every(Duration::from_millis(50), Duration::from_secs(60), || load.count("read") > 0);
+    assert!(has_read, "nothing is read");
     // The summary of ISR changes at info level is delayed.
     let logger = "odeon_actors_partition::partition::leader::actor::insync";
     cluster.says(&["cluster", "log-level", "debug", "--logger", logger]);

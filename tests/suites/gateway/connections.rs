@@ -45,8 +45,7 @@ fn fetch_of(topic: &str, max_wait_ms: i32) -> FetchRequest {
 
 /// Polls for a state that no event announces.
 async fn until(what: &str, condition: impl AsyncFn() -> bool) {
-    let check = async || condition().await.then_some(()).ok_or(false);
-    odeon_tests::poll(what, Duration::from_secs(20), check).await;
+    odeon_tests::poll_until(what, Duration::from_secs(20), condition).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::time::Instant;
 
 use odeon_client::{Client, ConsumerConfig, Isolation, OffsetSpec, Start, TopicPartition};
 use odeon_launcher::{NodeFiles, ignored_test};

@@ -90,7 +90,6 @@ pub async fn round_trip(client: &Client, topic: &str, values: &[Vec<u8>]) {
 }
 
 /// Polls until `condition` holds.
-pub async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let check = async || condition().await.then_some(()).ok_or(false);
-    odeon_tests::poll(what, LIMIT, check).await;
+pub async fn until(what: &str, condition: impl AsyncFnMut() -> bool) {
+    odeon_tests::poll_until(what, LIMIT, condition).await;
 }

@@ -110,9 +110,7 @@ async fn stall(uses_tls: bool, batch_bytes: usize, clients: usize, request: Vec<
     consume(&mut *healthy, &value);
     consume(&mut *connect(), &value);
 
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let mut peak = status.split_once("VmHWM:").unwrap().1.split_whitespace();
-    let peak_mib = peak.next().unwrap().parse::<u64>().unwrap() >> 10;
+    let peak_mib = odeon_launcher::status_kib(node.pid(), "VmHWM:").unwrap() >> 10;
     println!("peak memory with {clients} stalled clients: {peak_mib} MiB");
     assert!(peak_mib < 512);
     node.log()

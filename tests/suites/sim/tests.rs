@@ -8,12 +8,7 @@ use odeon_kernel::sim::IgnoredSync;
 use super::history::digest;
 use super::known::Counts;
 use super::{Bug, run};
-
-/// A number that the environment may set, for longer runs.
-fn number(name: &str, otherwise: u64) -> u64 {
-    let set = std::env::var(name).ok();
-    set.map_or(otherwise, |text| text.parse().expect("a number"))
-}
+use crate::crash::number;
 
 #[test]
 fn power_cuts_under_a_whole_node_lose_nothing_acknowledged() {

@@ -13,7 +13,7 @@ use odeon_log::Log;
 use odeon_model::{NodeId, TieredStats, TopicPartition};
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::records::batch_of;
-use odeon_tests::{ClusterBuilder, TestCluster};
+use odeon_tests::{ClusterBuilder, TestCluster, poll_every};
 
 use super::super::{NODE_SETTINGS, TOPIC, TOPIC_SETTINGS};
 use super::World;
@@ -261,13 +261,10 @@ impl Site {
     }
 
     pub(super) async fn until(&self, what: &str, holds: impl Fn() -> bool) {
-        for _ in 0..600 {
-            if holds() {
-                return;
-            }
-            self.world.sleep(50).await;
-        }
-        panic!("cluster {} timed out until {what}: {}", self.number, self.describe());
+        let interval = Duration::from_millis(50);
+        let has_held =
+            poll_every(&self.cluster.clock(), interval, Duration::from_secs(30), holds).await;
+        assert!(has_held, "cluster {} timed out until {what}: {}", self.number, self.describe());
     }
 
     /// Waits until every node sees all replicas in sync.
