@@ -3,10 +3,10 @@
 // Processes of a test are started directly.
 #![allow(clippy::disallowed_methods)]
 
-use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use odeon::Node;
@@ -15,6 +15,7 @@ use odeon_client::{
 };
 use odeon_gateway::authorizer::Requester;
 use odeon_gateway::{Authorizer, Operation, Resource};
+use odeon_launcher::{Process, READY_LIMIT};
 use odeon_model::ErrorCode;
 use odeon_protocol::ApiKey;
 use odeon_tests::process::binary;
@@ -264,23 +265,21 @@ fn stopped_nodes_leak_no_resources() {
 
 #[test]
 fn an_ephemeral_node_prints_its_address_and_exits_with_its_parent() {
-    let mut shell = Command::new("/bin/sh")
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut command = Command::new("/bin/sh");
+    command
         .args(["-c", r#""$0" --ephemeral --console off & exec >&-; read -r end"#])
         .arg(binary())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut output = BufReader::new(shell.stdout.take().unwrap());
-    let mut line = String::new();
-    output.read_line(&mut line).unwrap();
-    let ready: serde_json::Value = serde_json::from_str(&line).unwrap();
+        .stdin(Stdio::piped());
+    let mut shell = Process::start(&mut command, log.path()).unwrap();
+    let ready = shell.ready().unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(write_and_read(ready["bootstrap"].as_str().unwrap(), "one"));
     drop(shell.stdin.take());
     shell.wait().unwrap();
-    // The node holds the other end of the pipe as long as it lives.
-    output.read_to_string(&mut line).unwrap();
+    // The node holds the other end of the pipe until it exits.
+    let end = std::iter::repeat_with(|| shell.next_line(READY_LIMIT)).find_map(Result::err);
+    assert_eq!(end, Some(RecvTimeoutError::Disconnected), "the node outlives its parent: {ready}");
 }
 
 /// Uses every item of an internal crate that `docs/upgrading.md` supports.

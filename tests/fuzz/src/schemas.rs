@@ -22,15 +22,25 @@ pub(crate) fn check(format: Format, data: &[u8]) {
         assert_eq!((stored.text(), stored.identity()), (schema.text(), schema.identity()));
     }
     if !avro.is_some_and(|json| any(&json, has_ambiguous_field)) {
-        let problems = schema.incompatibilities(&stored).unwrap_or_default();
+        let problems = incompatibilities(&schema, &stored);
         assert!(problems.is_empty(), "a schema reads its own records: {problems:?}");
     }
     if let Ok(other) = Schema::parse(format, &second, &[], false) {
+        // The other schema had fewer checks, so an unresolved reference is a possible error too.
         drop((schema.incompatibilities(&other), other.incompatibilities(&schema)));
     }
     let json =
         schema.decode(record).unwrap_or_else(|_| String::from_utf8_lossy(record).into_owned());
     drop(schema.encode(&json));
+}
+
+/// Compares two valid schemas. Only the limits on steps and depth may stop that, and the list is then empty.
+fn incompatibilities(reader: &Schema, writer: &Schema) -> Vec<String> {
+    reader.incompatibilities(writer).unwrap_or_else(|error| {
+        let limits = ["too complex to compare", "levels are nested"];
+        assert!(limits.iter().any(|limit| error.to_string().contains(limit)), "{error}");
+        Vec::new()
+    })
 }
 
 /// Whether `test` holds for the value or for one inside it.
