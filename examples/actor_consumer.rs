@@ -1,5 +1,5 @@
-//! An actor that records are delivered to. Its answers commit them: when it dies, its next life goes on
-//! behind the last batch that it answered.
+//! Delivers records to an actor. When it acknowledges a batch, the offsets are committed. After a crash, delivery
+//! resumes from the last committed offset.
 //!
 //! ```text
 //! $ cargo run --example actor_consumer
@@ -19,13 +19,13 @@ use odeon_client::{
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef, async_trait};
 
-/// A shop, in its so-manieth life.
+/// A shop, with the number of its incarnation.
 struct Shop(u32);
 
 #[async_trait]
 impl Actor for Shop {
     type Msg = Delivered;
-    /// Kept for as long as the actor lives.
+    /// Delivery continues while the actor holds the subscription.
     type State = Subscription;
     type Arguments = Client;
 
@@ -37,7 +37,7 @@ impl Actor for Shop {
         let config = DeliveryConfig {
             consumer: ConsumerConfig {
                 reset: OffsetReset::Earliest,
-                // A batch is the least that a broker gives: one record each here.
+                // A broker returns at least one batch, and each batch here has one record.
                 max_partition_bytes: 1,
                 ..Default::default()
             },

@@ -1,5 +1,4 @@
-//! A producer with its own choice of partitions: urgent orders have the first one for themselves, so that no
-//! other order is ever before them.
+//! A producer with a custom partitioner: partition 0 is reserved for urgent orders, so that they never wait for others.
 //!
 //! ```text
 //! $ cargo run --example custom_partitioner
@@ -15,14 +14,14 @@ use odeon::Node;
 use odeon_client::partitioner::{Partitioner, partition_for_key};
 use odeon_client::{Client, ProducerConfig, Record, Topic};
 
-/// The other orders of a customer stay together, on the partitions that are left, if any are.
+/// A customer's other orders all go to one of the remaining partitions, if there are any.
 fn choose(order: &Record, topic: &Topic) -> Option<i32> {
     let is_urgent = order.headers.iter().any(|header| header.key == "urgent");
     let others = topic.partitions.len().saturating_sub(1);
     if is_urgent || others == 0 {
         return Some(0);
     }
-    // Whatever this leaves open is decided as without it.
+    // `None` leaves the choice to the default partitioner.
     let customer = order.key.as_ref()?;
     Some(1 + partition_for_key(customer, u32::try_from(others).ok()?))
 }

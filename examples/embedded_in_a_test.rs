@@ -6,7 +6,7 @@
 //! billed once each: apples, pears, plums
 //! ```
 //!
-//! `cargo test --example embedded_in_a_test` runs it as the test that it is.
+//! `cargo test --example embedded_in_a_test` runs it as a test.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
 
@@ -32,7 +32,7 @@ impl Billing {
         Ok(Self { orders, bills })
     }
 
-    /// Writes bills for the next orders, and says for which.
+    /// Writes bills for the next orders, and returns those orders.
     async fn bill(&mut self) -> Result<Vec<String>, ClientError> {
         let mut billed = Vec::new();
         for order in self.orders.poll(Duration::from_secs(1)).await? {

@@ -1,4 +1,4 @@
-//! A broker in this process; a record in, a record out.
+//! Starts a broker in this process, produces a record and consumes it.
 //!
 //! ```text
 //! $ cargo run --example quickstart
@@ -15,7 +15,7 @@ use odeon_client::{Client, ConsumerConfig, GroupConfig, OffsetReset, Record};
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let node = Node::builder().start().await?;
-    // Any Kafka client could connect there; this is ours.
+    // Any Kafka client can connect to this address; this is Odeon's.
     let client = Client::connect(&node.bootstrap()).await?;
 
     let producer = client.producer(Default::default())?;

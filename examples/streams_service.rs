@@ -1,4 +1,4 @@
-//! A web service that answers from the state of a Streams application: it counts the words that are posted to it.
+//! A web service that queries the state of a Streams application: it counts the words that are posted to it.
 //!
 //! ```text
 //! $ cargo run --example streams_service
@@ -52,7 +52,7 @@ async fn metrics(application: web::Data<Application>) -> String {
 
 #[actix_web::main]
 async fn main() -> std::result::Result<(), Box<dyn Error>> {
-    // Kept until the end: dropping it stops it.
+    // Dropping the broker stops it.
     let broker = env::var("BOOTSTRAP").is_err().then(odeon_testing::broker);
     let bootstrap = match &broker {
         Some(broker) => broker.bootstrap().to_owned(),

@@ -24,7 +24,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let producer = client.producer(Default::default())?;
     write(&producer, 0..10).await?;
-    // It hands what it leads to the others; a crash would cost a fraction of a second.
+    // A clean stop moves the node's leaderships first. After a crash, failover would take a fraction of a second.
     nodes.remove(0).stop().await;
     println!("node 1 is gone");
     write(&producer, 10..20).await?;

@@ -1,5 +1,4 @@
-//! Reads a topic, changes each record and writes it to another one: all of it counts exactly once, also when
-//! an attempt fails half-way.
+//! Reads a topic, transforms each record and writes it to another topic exactly once, even if an attempt fails.
 //!
 //! ```text
 //! $ cargo run --example transactional_copy
@@ -37,17 +36,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let mut consumer = client.consumer(committed.clone());
     consumer.subscribe(GroupConfig {
-        // The transactions do that.
+        // The transactions commit the offsets.
         auto_commit_interval: None,
         ..GroupConfig::new("copiers", vec!["orders".to_owned()])
     });
-    // Whoever starts with this id later shuts this producer out, should it still live.
+    // A later producer with this transactional id fences this one.
     let config = TransactionalConfig::new("copier-1");
     let mut producer = client.transactional_producer(config).await?;
 
     let (mut attempt, mut has_failed) = (0, false);
     while attempt < 2 {
-        // This also brings the last one to its end, whatever became of it: only then it is known what is committed.
+        // This also ends the previous transaction. Only then are the committed offsets known.
         let transaction = producer.begin().await?;
         if has_failed {
             consumer.seek_to_committed().await?;

@@ -1,4 +1,4 @@
-//! A web service with a topic behind it: HTTP in, a record out, and back to an actor of the service.
+//! A web service that writes HTTP requests to a topic, which one of its actors consumes.
 //!
 //! ```text
 //! $ cargo run --example web_service
@@ -52,7 +52,7 @@ impl Handler<Count> for Ledger {
     }
 }
 
-/// Answers once the order is on disk.
+/// Responds once the order is on disk.
 async fn order(body: String, producer: web::Data<Producer>) -> Result<String> {
     let written = producer.send(Record::to("orders").value(body)).await;
     let written = written.map_err(ErrorServiceUnavailable)?;
@@ -66,7 +66,7 @@ async fn count(ledger: web::Data<Addr<Ledger>>) -> Result<String> {
 
 #[actix_web::main]
 async fn main() -> std::result::Result<(), Box<dyn Error>> {
-    // Kept until the end: dropping it stops it.
+    // Dropping the broker stops it.
     let broker = env::var("BOOTSTRAP").is_err().then(odeon_testing::broker);
     let bootstrap = match &broker {
         Some(broker) => broker.bootstrap().to_owned(),
@@ -75,7 +75,7 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
     let port = env::var("PORT").map_or(Ok(8080), |port| port.parse())?;
 
     let client = Client::connect(&bootstrap).await?;
-    // Here from the start, or the ledger looks for it every few seconds only.
+    // Creates the topic now, because the ledger looks for a missing topic only every few seconds.
     client.topic("orders", true).await?;
     let ledger = Ledger::default().start();
     let group = GroupConfig::new("ledger", vec!["orders".to_owned()]);

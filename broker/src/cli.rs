@@ -157,7 +157,7 @@ enum Command {
     Script(Box<scripts::Script>),
 }
 
-/// Runs the command line of this process to its end.
+/// Runs the command that this process was started with, and returns its exit code.
 pub fn run() -> ExitCode {
     run_with([])
 }
@@ -179,7 +179,7 @@ fn run_command(plugins: Vec<Plugin>) -> ExitCode {
     let cli = match parse(std::env::args_os().collect()) {
         Ok(cli) => cli,
         Err(error) => {
-            // The one place it could go to is closed.
+            // If the stream is closed, there is nowhere else to report the error.
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
@@ -207,7 +207,7 @@ fn run_parsed(command: Command, plugins: Vec<Plugin>) -> ExitCode {
     };
     let result = runtime.block_on(execute(command, plugins));
     let result = result.map_err(|failure| runtime.block_on(diagnosis::explain(failure)));
-    // A read of standard input cannot be taken back: do not wait for it.
+    // A read of standard input cannot be cancelled, so the shutdown must not wait for it.
     runtime.shutdown_background();
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -254,7 +254,7 @@ fn warn_if_unoptimized() {
     }
 }
 
-/// A command that may simply stop in the middle.
+/// Runs a command that a signal may cancel at any point.
 fn interruptible(
     work: impl Future<Output = Result<(), Failure>>,
 ) -> impl Future<Output = Result<(), Failure>> {

@@ -1,4 +1,4 @@
-//! The one binary.
+//! The `odeon` binary.
 
 use std::process::ExitCode;
 

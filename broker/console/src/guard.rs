@@ -7,7 +7,7 @@ use odeon_gateway::Operation;
 use odeon_gateway::http::{Caller, Channel, HttpAccess, Rejection};
 use serde_json::{Value, json};
 
-/// What the request's connection says about the client. A port without TLS says nothing.
+/// Returns what the TLS handshake established about the client, which is nothing on a port without TLS.
 pub(crate) fn channel(request: &HttpRequest) -> Channel {
     request.conn_data::<Channel>().cloned().unwrap_or_default()
 }

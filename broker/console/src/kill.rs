@@ -1,4 +1,4 @@
-//! `POST /kill`: ends an actor where it stands.
+//! `POST /kill`: kills an actor immediately.
 
 use actix_web::http::header::ORIGIN;
 use actix_web::{FromRequest, HttpRequest, HttpResponse, web};
@@ -12,7 +12,7 @@ use super::{CHILDREN_SHOWN, Sources, TREE_LIMIT, guard};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Kill {
-    /// The names of its supervisors from below the top, and its own, with `/` between them.
+    /// The actor's path: the names of its supervisors below the root and its own name, separated by `/`.
     actor: String,
 }
 
@@ -56,10 +56,10 @@ pub(super) async fn kill(
     }
 }
 
-/// Names told to whoever misspelt one.
+/// The most names that the error for an unknown actor lists.
 const NAMES_TOLD: usize = 20;
 
-/// How far a path leads, and where it could go on.
+/// Describes how much of a path exists, and which names could follow.
 fn whats_missing(top: &SupervisionNode, path: &str) -> String {
     let mut at = top;
     for name in path.split('/') {
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn who_misspells_an_actor_is_told_which_there_are() {
+    fn the_error_for_an_unknown_actor_lists_the_existing_ones() {
         let roles = node("Roles", vec![node("Broker", vec![]), node("Other", vec![])]);
         let top = node("Node", vec![roles]);
         let told = [

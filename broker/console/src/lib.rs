@@ -80,9 +80,9 @@ pub struct Sources {
     pub clients: Arc<dyn Fn() -> String + Send + Sync>,
     /// Why the node does not serve; `None` while it does.
     pub problem: Arc<dyn Fn() -> Option<String> + Send + Sync>,
-    /// The top of the tree.
+    /// The root of the supervision tree.
     pub tree: SupervisorHandle,
-    /// Whether `/kill` kills.
+    /// Whether `/kill` is enabled.
     pub may_kill: bool,
 }
 
@@ -92,7 +92,7 @@ impl fmt::Debug for Sources {
     }
 }
 
-/// The actor. See the crate.
+/// The actor that owns the console's HTTP server.
 #[derive(Debug)]
 pub struct Console;
 
@@ -111,10 +111,10 @@ pub struct ConsoleArguments {
     pub worker: Option<odeon_connect::Worker>,
 }
 
-/// A console gets no messages but its server's end.
+/// The console's only message reports that its server has stopped.
 #[derive(Debug)]
 pub enum ConsoleMsg {
-    /// The server ended by itself.
+    /// The server stopped unexpectedly, for this reason.
     Ended(String),
 }
 

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_sites_name_is_none_of_ours() {
+    fn a_host_name_of_another_site_is_rejected() {
         for own in ["localhost", "LOCALHOST:9644", "127.0.0.1:9644", "[::1]:9644", "[::1]"] {
             assert!(is_own_name(own, &[]), "{own}");
         }

@@ -91,7 +91,7 @@ pub(crate) fn is_cross_origin(request: &RequestHead) -> bool {
         && !request.uri.path().starts_with("/api/")
         && header(request, "sec-fetch-dest") == Some("document");
     match (header(request, "sec-fetch-site"), header(request, ORIGIN)) {
-        // The browser's own verdict also holds behind a proxy that changes `Host`.
+        // The browser's own classification is also valid behind a proxy that changes `Host`.
         (Some("same-origin"), _) => false,
         (Some("none"), None) | (None, None) => false,
         (Some(_), _) => !is_link,

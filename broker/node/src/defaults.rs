@@ -22,7 +22,7 @@ pub fn default_properties(listen: &HostPort, data: &str) -> ConfigMap {
         ("offsets.topic.replication.factor", "1".to_owned()),
         ("transaction.state.log.replication.factor", "1".to_owned()),
         ("transaction.state.log.min.isr", "1".to_owned()),
-        // Nobody waits three seconds for a group of one.
+        // Kafka's default would delay the first consumer of each group by three seconds.
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
     ];
     let properties = properties.into_iter();
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_a_valid_lone_node() {
+    fn the_defaults_are_valid_for_a_standalone_node() {
         let config = config("127.0.0.1", 9092);
         assert!(config.roles.broker && config.roles.controller);
         assert_eq!(config.node_id, 1);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_sets_listeners_or_the_id_of_a_lone_node_need_not_know_its_controller() {
+    fn a_standalone_controller_follows_the_configured_listeners_and_node_id() {
         let listen = HostPort { host: "127.0.0.1".to_owned(), port: 0 };
         let mut properties = default_properties(&listen, "some/dir");
         let wanted = [("listeners", "PLAINTEXT://:9092"), ("node.id", "5")];
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn one_log_directory_is_as_good_as_a_list() {
+    fn log_dir_replaces_the_default_log_dirs() {
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let mut properties: ConfigMap = [pair("log.dirs", "a")].into();
         set_over(&mut properties, [pair("log.dir", "b")].into());

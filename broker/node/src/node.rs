@@ -139,7 +139,7 @@ pub struct Node {
     data_dirs: Vec<PathBuf>,
     status: Watch<BrokerStatus>,
     stopping: Arc<watch::Sender<bool>>,
-    /// Its end is that of the clients in this process.
+    /// Dropping it ends the sessions of clients in this process, and the tasks that watch it.
     life: watch::Sender<()>,
     membership: mesh::Membership,
     /// The tasks that report problems and look for nodes that have moved.

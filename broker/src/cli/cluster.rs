@@ -82,22 +82,22 @@ async fn status(args: StatusArgs) -> Result<(), Failure> {
     }
 }
 
-/// What a cluster looks like from outside.
+/// A cluster's state as a client sees it.
 #[derive(Debug)]
 pub(super) struct Status {
     cluster_id: String,
     brokers: Vec<RegisteredBroker>,
     quorum: QuorumState,
     topics: Vec<Arc<Topic>>,
-    /// How often actors of those nodes that answer were restarted.
+    /// The number of actor restarts on each node that responded.
     restarts: BTreeMap<NodeId, u64>,
     now_ms: i64,
 }
 
-/// How long a node may take to say how often its actors were restarted.
+/// The timeout for querying a node's number of actor restarts.
 const RESTARTS_LIMIT: Duration = Duration::from_secs(1);
 
-/// Partitions of a node, or of all.
+/// The partition counts of one node, or of the cluster.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 struct Counts {
     replicas: usize,
@@ -143,7 +143,7 @@ impl Status {
         })
     }
 
-    /// Actors restarted on all nodes that answered.
+    /// The sum of actor restarts on the nodes that responded.
     fn restarts(&self) -> u64 {
         self.restarts.values().sum()
     }
@@ -221,7 +221,7 @@ impl Status {
         known.then(|| quorum.high_watermark.saturating_sub(replica.log_end_offset).max(0))
     }
 
-    /// How long ago a node had all metadata.
+    /// The time since a node was last caught up with the metadata log.
     fn behind_ms(&self, node: NodeId) -> Option<i64> {
         let quorum = &self.quorum;
         let mut replicas = quorum.voters.iter().chain(&quorum.observers);
@@ -331,7 +331,7 @@ impl Status {
     }
 }
 
-/// Asks all nodes that are there at once.
+/// Queries the running nodes concurrently for their numbers of actor restarts.
 async fn restarts(admin: &Admin, brokers: &[RegisteredBroker]) -> BTreeMap<NodeId, u64> {
     let there = brokers.iter().filter(|one| !one.fenced);
     let ask = |one: &RegisteredBroker| {

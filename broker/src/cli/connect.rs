@@ -128,7 +128,7 @@ fn check_rest(
     Ok(())
 }
 
-/// Runs a worker until it is told to stop.
+/// Runs a worker until a signal stops it.
 pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
     odeon_kernel::system::raise_descriptor_limit();

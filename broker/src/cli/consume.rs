@@ -24,7 +24,7 @@ mod queue;
 
 use outage::OutageCheck;
 
-/// How long a poll waits: an end that was reached is noticed this soon.
+/// The timeout of a poll, which bounds how late the end of a partition is noticed.
 const POLL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
@@ -118,7 +118,7 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
     let started = clock.monotonic();
     let result = tokio::select! {
         result = reader.read(&args) => result,
-        // The usual way to stop reading a topic that goes on.
+        // A signal is the usual way to stop following a topic, so it is not an error.
         _ = interrupts.next() => Ok(()),
     };
     reader.bar.finish_and_clear();
@@ -126,7 +126,7 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
     let took = clock.monotonic().saturating_sub(started);
     let (count, bytes) = (reader.count, reader.bytes);
     if let Some((partition, offset)) = reader.unprinted.take() {
-        // It stays for the group's next member.
+        // Unprinted records must not be committed, so that the group's next member reads them.
         reader.consumer.seek(&partition, Start::At(offset));
     }
     let closed = tokio::select! {
@@ -142,9 +142,10 @@ struct Reader {
     consumer: Consumer,
     decoder: Decoder,
     outage: OutageCheck,
-    /// Where each partition is to end; found at the start, or when a group's assignment is known.
+    /// The offset at which reading stops in each partition. It is looked up at the start, or once a group's assignment
+    /// is known.
     ends: Option<BTreeMap<TopicPartition, i64>>,
-    /// The first record of what was polled, until all of it has been printed.
+    /// The position of the first polled record, until all polled records are printed.
     unprinted: Option<(TopicPartition, i64)>,
     left: u64,
     count: u64,
@@ -169,7 +170,8 @@ impl Reader {
         match &args.group {
             Some(group) => {
                 if args.until_end {
-                    // A group waits for topics that are not there. Here that would be the end.
+                    // A group waits for missing topics. With `--until-end`, a missing topic would look like an empty
+                    // one.
                     for topic in &args.topics {
                         client.topic(topic, false).await?;
                     }
@@ -193,7 +195,7 @@ impl Reader {
             count: 0,
             bytes: 0,
             out: Output::new(),
-            // Lines that scroll by are progress enough.
+            // No progress bar is needed while the records are printed to the terminal.
             bar: if std::io::IsTerminal::is_terminal(&std::io::stdout()) {
                 indicatif::ProgressBar::hidden()
             } else {
@@ -226,7 +228,7 @@ impl Reader {
                     continue;
                 }
                 if self.left == 0 {
-                    // This one and those behind it stay for the group's next member.
+                    // This record and the later ones are left for the group's next member.
                     self.consumer.seek(&record.partition, Start::At(record.offset));
                     break;
                 }
@@ -282,7 +284,8 @@ impl Reader {
         })
     }
 
-    /// A group's member knows after its first poll what it reads; a rebalance changes it.
+    /// Looks up the end offsets of a group member's assignment, which is known after its first poll and changes with a
+    /// rebalance.
     async fn find_ends_of_assignment(&mut self) -> Result<(), ClientError> {
         if !self.consumer.is_assigned() {
             return Ok(());
@@ -313,7 +316,7 @@ fn reset(args: &ConsumeArgs) -> Result<OffsetReset, Failure> {
     }
 }
 
-/// Where each partition begins.
+/// Returns the position at which reading starts in each partition.
 async fn starts(
     args: &ConsumeArgs,
     client: &Client,

@@ -131,7 +131,7 @@ impl Printer<'_> {
             self.failed.get_or_insert(failure);
         }
         if self.out.is_closed() {
-            // `head` has seen enough, and nothing was opened for writing.
+            // The reader, such as `head`, has closed the pipe. Exiting is safe, because no file is open for writing.
             std::process::exit(i32::from(self.faults > 0));
         }
     }

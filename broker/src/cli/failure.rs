@@ -1,4 +1,4 @@
-//! How a command ends when it does not end well.
+//! The error message and exit code of a failed command.
 
 use std::fmt;
 use std::io;
@@ -10,7 +10,7 @@ use odeon_formats::client::RegistryError;
 use super::output;
 use super::printable::printable;
 
-/// Why a command failed, for a person, and the exit code.
+/// The message for the user and the exit code.
 #[derive(Debug, Clone)]
 pub(crate) struct Failure {
     message: String,
@@ -21,17 +21,17 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// Something went wrong: exit code 1.
+    /// The operation failed: exit code 1.
     pub(crate) fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), details: Vec::new(), hint: None, code: 1 }
     }
 
-    /// What was asked for makes no sense: exit code 2.
+    /// The arguments or settings are invalid: exit code 2.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self { code: 2, ..Self::new(message) }
     }
 
-    /// Somebody pressed Ctrl-C: exit code 130.
+    /// A signal interrupted the command: exit code 130.
     pub(crate) fn interrupted() -> Self {
         Self { code: 130, ..Self::new("interrupted") }
     }
@@ -54,7 +54,7 @@ impl Failure {
         }
     }
 
-    /// With a line that says what to do about it.
+    /// Adds a line with the remedy.
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
@@ -81,7 +81,7 @@ impl Failure {
         self.code == 1
     }
 
-    /// With what it is about in front.
+    /// Puts the failure's subject before the message.
     pub(crate) fn prefix(mut self, about: &str) -> Self {
         self.message = format!("{about}: {}", self.message);
         self
@@ -92,7 +92,7 @@ impl Failure {
         self.code
     }
 
-    /// Tells it on standard error.
+    /// Prints the failure to standard error, and returns its exit code.
     pub(crate) fn report(self) -> ExitCode {
         if !self.message.is_empty() {
             output::note(&format!("odeon: {}", printable(&self.message)));

@@ -8,7 +8,7 @@ pub(super) const FORMAT_HELP: &str = "%t topic, %p partition, %o offset, %T time
      %S value size in bytes, \
      %h headers, %% percent, \\n newline, \\t tab, \\xHH byte";
 
-/// A pattern that was read.
+/// A parsed pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Format {
     parts: Vec<Part>,
@@ -109,7 +109,7 @@ pub(super) fn unescape(text: &str) -> Result<Vec<u8>, String> {
 }
 
 impl Format {
-    /// Appends a record. What is not there is printed as nothing.
+    /// Appends a record. A missing field is printed as empty.
     pub(super) fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
         let number = |number: i64, out: &mut Vec<u8>| {
             out.extend_from_slice(number.to_string().as_bytes());
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_prints_what_it_names() {
+    fn a_pattern_prints_the_selected_fields() {
         let format: Format = r"%t-%p@%o %T %k %S %h 100%%\n\x41ä".parse().unwrap();
         let mut out = Vec::new();
         format.write(&record(), &mut out);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_means_nothing_is_refused() {
+    fn an_invalid_pattern_is_rejected() {
         for text in ["%", "%q", "\\", "\\q", "\\x4", "\\xzz"] {
             assert!(text.parse::<Format>().is_err(), "{text}");
         }

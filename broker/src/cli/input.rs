@@ -1,4 +1,4 @@
-//! Lines from standard input or a file, read away from the runtime's threads.
+//! Reads lines from standard input or a file without blocking the runtime's threads.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
@@ -7,14 +7,14 @@ use odeon_kernel::Blocking;
 
 use super::{Failure, text_file, text_stream};
 
-/// Lines that are read at a time at most.
+/// The most lines that one read returns.
 const BURST: usize = 4096;
 /// Bytes that are read ahead.
 const BUFFER_BYTES: usize = 256 * 1024;
 
 /// A source of lines.
 pub(super) struct Lines {
-    /// Away while a read is under way.
+    /// `None` while a read is in flight.
     source: Option<Source>,
     size_bytes: Option<u64>,
 }
@@ -29,11 +29,11 @@ struct Source {
     /// Whether the last line ended in CR, so that an LF may follow that ends no line.
     after_cr: bool,
     number: u64,
-    /// What went wrong behind the lines of the last burst.
+    /// The error that followed the lines of the last burst.
     failed: Option<Failure>,
 }
 
-/// Lines without their ends, and whether these were the last.
+/// Lines without their terminators, and whether the input has ended.
 pub(super) struct Burst {
     pub(super) lines: Vec<Vec<u8>>,
     pub(super) is_last: bool,
@@ -48,12 +48,12 @@ impl Lines {
         Ok(Self { source: Some(source), size_bytes })
     }
 
-    /// The size of the whole, if it is known.
+    /// The size of the input, if it is known.
     pub(super) fn size_bytes(&self) -> Option<u64> {
         self.size_bytes
     }
 
-    /// The next lines: what can be had without waiting, at least one unless the end is there.
+    /// Waits for a line or the end of the input, and returns the lines that are then available.
     ///
     /// Not cancel safe: the source is lost.
     pub(super) async fn next(&mut self) -> Result<Burst, Failure> {
@@ -84,7 +84,7 @@ impl Source {
         }
     }
 
-    /// The lines before one that cannot be read come first.
+    /// Returns the lines before an unreadable one first, and its error on the next call.
     fn burst(&mut self) -> Result<Burst, Failure> {
         if let Some(failed) = self.failed.take() {
             return Err(failed);
@@ -100,7 +100,7 @@ impl Source {
         }
     }
 
-    /// Returns whether these were the last.
+    /// Returns whether the input has ended.
     fn fill(&mut self, lines: &mut Vec<Vec<u8>>) -> Result<bool, Failure> {
         if let Some(mut input) = self.undecoded.take() {
             if !self.is_raw {

@@ -1,4 +1,4 @@
-//! Logs: to standard error, as `RUST_LOG` says until an operator changes the levels.
+//! Logs to standard error. `RUST_LOG` sets the levels until an operator changes them.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -17,7 +17,7 @@ mod levels;
 
 use levels::Levels;
 
-/// A node tells what it does; a client command only what is wrong.
+/// A node logs its activity; a client command logs only warnings and errors.
 const NODE: &str = "warn,odeon=info,openraft=error";
 const CLIENT: &str = "warn";
 
@@ -34,7 +34,7 @@ pub(super) fn start(is_node: bool) -> Result<(), Failure> {
         .fmt_fields(PrintableFields)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        // It would panic where standard error is full or closed, and that is no reason to end.
+        // Reporting a failed write would panic if standard error is full or closed, which must not stop a node.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal())
         .with_filter_reloading();

@@ -1,4 +1,4 @@
-//! `odeon node`: list nodes, take the load off one, take one out, kill an actor.
+//! `odeon node`: lists, drains and decommissions nodes, and kills actors.
 
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;

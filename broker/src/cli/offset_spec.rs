@@ -1,4 +1,4 @@
-//! Places in a partition, as people name them.
+//! Parses a position in a partition from the command line.
 
 use std::time::Duration;
 
@@ -7,16 +7,16 @@ use odeon_connect::data::{civil_date, epoch_day};
 
 use super::units::parse_duration;
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     /// The first record.
     Beginning,
-    /// Behind the last record.
+    /// After the last record.
     End,
     /// An offset.
     Offset(i64),
-    /// So many offsets before the end.
+    /// This number of offsets before the end.
     BeforeEnd(i64),
     /// The first record of this time or later, in ms since 1970.
     Time(i64),
@@ -24,14 +24,14 @@ pub(super) enum Place {
     Ago(Duration),
 }
 
-/// The forms of a place, for `--help`.
+/// The forms of a position, for `--help`.
 pub(super) const PLACE_HELP: &str = "`beginning`, `end`, an offset, \
      `-N` for N offsets before the end, a duration such as `-2h` for that long ago, \
      `@MS` for a Unix time in \
      milliseconds, or a time such as 2026-11-22T09:30:00Z";
 
 impl Place {
-    /// What to ask the cluster to find the place; nothing if it has to be calculated.
+    /// Returns the offset query for this position, or `None` if the position must be calculated.
     pub(super) fn spec(self) -> Option<OffsetSpec> {
         match self {
             Self::Beginning => Some(OffsetSpec::Earliest),
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_read_as_people_write_them() {
+    fn every_form_of_a_position_is_parsed() {
         for (text, place) in [
             ("beginning", Place::Beginning),
             ("end", Place::End),
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_place_is_refused() {
+    fn an_invalid_position_is_rejected() {
         for text in [
             "",
             "x",

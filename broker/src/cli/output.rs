@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::printable::{printable, printable_json, printable_lines};
 use super::{Failure, embedded};
 
-/// Standard output, written in large pieces.
+/// Buffered standard output.
 #[derive(Debug)]
 pub(super) struct Output {
     out: BufWriter<Stdout>,
@@ -23,7 +23,7 @@ impl Output {
         Self { out: BufWriter::with_capacity(64 * 1024, io::stdout()), closed: false }
     }
 
-    /// Writes bytes. A reader that has seen enough, such as `head`, is no error.
+    /// Writes bytes. It is not an error if the reader, such as `head`, has closed the pipe.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         if embedded::is_active() {
             return Ok(());
@@ -32,18 +32,18 @@ impl Output {
         self.check(result)
     }
 
-    /// Hands on what was written.
+    /// Flushes the buffer.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
         let result = self.out.flush();
         self.check(result)
     }
 
-    /// Whether nobody reads any more.
+    /// Whether the reader has closed the pipe.
     pub(super) fn is_closed(&self) -> bool {
         self.closed
     }
 
-    /// Looks whether somebody still reads, while there is nothing to write.
+    /// Detects a closed pipe without writing to it.
     pub(super) fn look(&mut self) {
         self.closed |= !has_reader(&io::stdout());
     }
@@ -160,7 +160,7 @@ pub(super) fn count(number: impl Display, noun: &str) -> String {
     format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
 }
 
-/// Says something on standard error; nobody has to be there to read it.
+/// Prints to standard error, and ignores a failed write.
 pub(super) fn note(text: &str) {
     if !embedded::is_active() {
         let _ = writeln!(io::stderr(), "{}", printable_lines(text));
@@ -174,7 +174,7 @@ pub(super) fn line(text: &str) -> Result<(), Failure> {
     out.flush()
 }
 
-/// A sign of life on a terminal; nothing anywhere else. `bytes` is the whole, if it is known.
+/// Returns a progress bar that is drawn only on a terminal. `bytes` is the total, if it is known.
 pub(super) fn progress(bytes: Option<u64>) -> ProgressBar {
     match bytes {
         Some(bytes) => on_terminal(
@@ -185,7 +185,7 @@ pub(super) fn progress(bytes: Option<u64>) -> ProgressBar {
     }
 }
 
-/// The same for so many partitions.
+/// Like [`progress`], for a number of partitions.
 pub(super) fn partitions(count: usize) -> ProgressBar {
     let bar = ProgressBar::new(count as u64);
     on_terminal(bar, "{bar:30} {pos}/{len} partitions {elapsed} {msg}")

@@ -17,7 +17,7 @@ use super::schema::records::{EncodeArgs, Encoder};
 use super::signal::Interrupts;
 use super::{ClusterArgs, Failure, diagnosis, format, output};
 
-/// Records that may be on their way before the first must have arrived.
+/// The most records in flight.
 const MAX_PENDING: usize = 100_000;
 
 /// The acknowledgements that the producer waits for.
@@ -110,7 +110,7 @@ pub(super) fn parse_codec(text: &str) -> Result<Compression, String> {
     Compression::from_name(text).ok_or_else(unknown)
 }
 
-/// What lines become.
+/// The settings that turn a line into a record.
 struct Template {
     record: Record,
     separator: Option<Vec<u8>>,
@@ -156,7 +156,7 @@ fn find(text: &[u8], part: &[u8]) -> Option<usize> {
     text.windows(part.len()).position(|window| window == part)
 }
 
-/// Records on their way, in the order of their lines.
+/// The records in flight, in the order of their lines.
 pub(super) struct Run {
     /// Each delivery has the number of its line.
     pending: VecDeque<(u64, Delivery)>,
@@ -198,7 +198,7 @@ impl Run {
         settled.map(|()| cut_short)
     }
 
-    /// Looks at what has arrived; waits while too much is on its way, or with `all` for everything.
+    /// Collects acknowledgements. Waits while too much is in flight, or with `all` until nothing is.
     async fn settle(&mut self, all: bool) -> Result<(), Failure> {
         while let Some((line, first)) = self.pending.front_mut() {
             let line = *line;
@@ -264,7 +264,7 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     cut_short.map_or(Ok(()), Err)
 }
 
-/// Returns what is wrong with the input, if it ends by that.
+/// Sends the input's lines. Returns the input's error, if one ended the reading.
 async fn pump(
     producer: &Producer,
     convert: Convert<'_>,

@@ -31,7 +31,7 @@ const BATCH: usize = 100;
 const PER_REQUEST: usize = 2_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What a command that moves replicas says when it is interrupted.
+/// The message of an interrupted command that reassigns replicas.
 pub(super) const INTERRUPTED: &str = "Reassignments that have started continue, with their throttle. Run the command \
     again to finish,\nor `odeon partition cancel` to take them back.";
 

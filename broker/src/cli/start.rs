@@ -1,4 +1,4 @@
-//! `odeon start`: a node, from its settings to its end.
+//! `odeon start`: configures a node, and runs it until it stops.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -41,17 +41,17 @@ use ports::DefaultPorts;
 use settings::settings;
 pub(super) use settings::{address_with_default_port, console_address, read as read_properties};
 
-/// Where a node listens unless it is told otherwise.
+/// The default address of the client listener.
 const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
-/// Where its console listens.
+/// The default address of the console.
 pub(super) const DEFAULT_CONSOLE: &str = "127.0.0.1:9644";
-/// What the node calls the console when it cannot listen there.
+/// The console's listener name in a bind error.
 const CONSOLE: &str = "console";
-/// Where its data is.
+/// The default data directory.
 const DEFAULT_DATA: &str = "odeon-data";
 /// Where an ephemeral node listens.
 const EPHEMERAL_LISTEN: &str = "127.0.0.1:0";
-/// How often it looks whether it is still wanted.
+/// How often an ephemeral node checks that its parent process still runs.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
@@ -161,7 +161,7 @@ pub(super) fn node_config(
     Ok(settings(&args, &Environment::of_process()?)?.config)
 }
 
-/// Runs a node until it is told to stop, or fails.
+/// Runs a node until it is stopped or fails.
 pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Failure> {
     let parent = parent_process();
     let environment = Environment::of_process()?;
@@ -254,8 +254,8 @@ async fn orphaned(parent: Option<i32>) {
     }
 }
 
-/// Starts the node. A port of the console that nobody chose is no reason to fail: another node on
-/// this machine has it, and any other port will do.
+/// Starts the node. If the console's default port is in use, usually by another node on this machine, the console takes
+/// any free port.
 async fn start(
     mut options: NodeOptions,
     connect: ConnectOptions,
@@ -281,7 +281,7 @@ fn is_taken(error: &std::io::Error) -> bool {
     error.kind() == std::io::ErrorKind::AddrInUse
 }
 
-/// What `acks=all` means on this node, unless a topic says otherwise.
+/// What `acks=all` means on this node, unless a topic overrides it.
 fn durability(config: &BrokerConfig) -> Durability {
     TopicConfig::resolve(&ConfigMap::new(), config.layers()).durability
 }

@@ -22,7 +22,7 @@ fn without_a_subcommand_a_node_is_started() {
 }
 
 #[test]
-fn every_command_explains_itself() {
+fn every_command_has_help() {
     fn visit(command: &clap::Command, path: &str) {
         let path = format!("{path} {}", command.get_name());
         assert!(command.get_about().is_some(), "{path} has no help");
@@ -79,7 +79,7 @@ fn mutated_sizes_and_positions_are_rejected_or_in_range() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn invalid_command_lines_are_rejected() {
     for line in [
         "odeon nonsense",
         "odeon topic create",

@@ -93,7 +93,7 @@ impl Drop for Broker {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // What went wrong there was said there.
+            // If the thread panicked, it has already printed the message.
             let _ = thread.join();
         }
     }
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_test_without_a_runtime_has_its_broker_in_one_line() {
+    fn a_broker_starts_in_a_test_without_a_runtime() {
         let broker = broker();
         Runtime::new().unwrap().block_on(async {
             let client = Client::connect(broker.bootstrap()).await.unwrap();

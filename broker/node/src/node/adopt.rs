@@ -1,8 +1,8 @@
 //! Imports topics from the partition directories of Apache Kafka.
 //!
-//! First the files, then the topic: a crash in between leaves logs that no topic claims, and those
-//! are kept as strays. The controller begins each partition above the newest leader epoch of its
-//! log, and the node leads it as it leads any other.
+//! The files are imported before the topic is created. A crash in between leaves logs without a topic, which are kept
+//! as strays. The controller starts each partition above the newest leader epoch of its log, and the node then leads it
+//! like any other partition.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -248,7 +248,7 @@ impl Node {
     }
 }
 
-/// The sources by partition: all there, each once, of one topic.
+/// Sorts the sources by partition. Fails unless they are all partitions of one topic, each exactly once.
 fn in_order(sources: &[LogSource]) -> Result<Vec<LogSource>, AdoptError> {
     let mut sources = sources.to_vec();
     sources.sort_by_key(|source| source.partition.partition);
@@ -306,7 +306,7 @@ async fn create(
 
 type Checked = Vec<(LogSource, SourceReport)>;
 
-/// Locks the sources' directories, but for the node's own, and checks all that is in the sources.
+/// Locks the sources' directories, except the node's own, and validates all their contents.
 fn check(
     disk: &SharedDisk,
     logs: &LogManager,
@@ -329,7 +329,7 @@ fn check(
     Ok((checked.collect::<Result<_, LogError>>()?, locks))
 }
 
-/// The id of the folders if no other topic has it, or a new one.
+/// Returns the sources' topic id if no other topic has it, or else a new one.
 fn free_id(handle: &NodeHandle, checked: &Checked, rng: &odeon_kernel::Rng) -> TopicId {
     let image = handle.image.get();
     let found = checked.iter().find_map(|(source, _)| source.topic_id);
@@ -337,7 +337,7 @@ fn free_id(handle: &NodeHandle, checked: &Checked, rng: &odeon_kernel::Rng) -> T
     found.filter(is_free).unwrap_or_else(|| Uuid::from_random(rng.bytes16()))
 }
 
-/// Takes all partitions in, or none.
+/// Imports all partitions, or none.
 fn place(
     logs: &LogManager,
     topic: &TopicAdoption,
@@ -405,7 +405,7 @@ fn served(
     Ok(())
 }
 
-/// How many closed segments are too old for the settings that hold for the topic.
+/// Counts the closed segments that are older than the topic's retention.
 fn expired(handle: &NodeHandle, topic: &TopicAdoption, reports: &[SourceReport]) -> usize {
     if topic.name == OFFSETS_TOPIC || topic.validate_only {
         return 0;

@@ -306,7 +306,7 @@ impl NodeBuilder {
             properties.insert("node.id".to_owned(), id.to_string());
             properties.insert("controller.quorum.voters".to_owned(), voters.join(","));
             if let Storage::Memory { .. } = self.storage {
-                // No vote waits for a disk or a network.
+                // Elections can be short, because no vote waits for a disk or a network.
                 let key = "controller.quorum.election.timeout.ms";
                 properties.insert(key.to_owned(), "150".to_owned());
             }

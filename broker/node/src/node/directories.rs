@@ -1,4 +1,4 @@
-//! What a node's directories say about its cluster, before anything in them is changed.
+//! Determines a node's cluster from its directories, before anything in them is changed.
 //!
 //! There is no format step, so an empty directory is a new one. But missing state must never be taken for a fresh
 //! start: the node would bootstrap a second cluster and set all its partitions aside, or vote twice in a term.

@@ -1,4 +1,4 @@
-//! Clients that come by another way than a listener: on a stream of the caller's, or from this process.
+//! Clients that connect without a listener: over a stream that the caller supplies, or from this process.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -14,9 +14,9 @@ use tokio::sync::mpsc;
 
 use super::{Node, open, tree};
 
-/// Requests of one session that wait until those before them have started.
+/// The most requests of one session that can wait for earlier ones to start.
 const QUEUE: usize = 1_000;
-/// Where clients in this process come from.
+/// The client host of connections from this process.
 const HOST: &str = "127.0.0.1";
 
 impl Node {
@@ -115,14 +115,14 @@ fn peer(listener: Option<&Listener>, host: &str) -> Peer {
     }
 }
 
-/// Where the cluster says that this node is.
+/// Returns this node's advertised address.
 fn address(node: &NodeHandle, listener: Option<&Listener>) -> Option<HostPort> {
     let image = node.image.get();
     let endpoint = image.broker(node.node_id)?.endpoint(&listener?.name)?;
     Some(HostPort { host: endpoint.host.clone(), port: endpoint.port })
 }
 
-/// The way from this process to a node in it. Holds nothing of the node's when that has ended.
+/// The transport to a node in this process. It keeps none of the node's state alive after the node has stopped.
 #[derive(Debug)]
 struct LocalPath {
     gateway: Weak<GatewayState>,

@@ -1,4 +1,4 @@
-//! A node's end of the mesh.
+//! Connects a node to the mesh.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -89,14 +89,14 @@ impl Drop for Membership {
     }
 }
 
-/// A node in the mesh.
+/// A node's handles of the mesh that it has joined.
 pub(super) struct Joined {
     pub(super) mesh: Arc<dyn Mesh>,
-    /// The same, when it connects processes.
+    /// The same mesh, if it connects separate processes.
     pub(super) cluster: Option<ClusterMesh>,
 }
 
-/// What a node enters the mesh with.
+/// The arguments for joining the mesh.
 pub(super) struct Entry<'a> {
     pub(super) config: &'a BrokerConfig,
     pub(super) incarnation_id: Uuid,
@@ -132,7 +132,7 @@ pub(super) async fn join(source: MeshSource, entry: Entry<'_>) -> Result<Joined,
     Ok(Joined { mesh: Arc::new(network.node_as(node, incarnation)), cluster: None })
 }
 
-/// Ends the node when the mesh ends, and tells the mesh where brokers are reached.
+/// Stops the node if the mesh stops, and passes the brokers' addresses to the mesh.
 #[derive(Debug, Clone)]
 pub(super) struct MeshGuard {
     pub(super) mesh: ClusterMesh,

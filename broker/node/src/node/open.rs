@@ -21,10 +21,10 @@ use super::find::Plan;
 use super::health::Startup;
 use super::{MeshSource, NodeError};
 
-/// The most files of logs that are kept open at once: each takes a good kilobyte of the system's memory.
+/// The most log files that are kept open. Each takes over a kilobyte of kernel memory.
 const OPEN_FILES: usize = 100_000;
 
-/// Disks write so much in a tenth of a second: nobody should wait for more before they are served.
+/// About what a disk writes in a tenth of a second. The start should not wait for a larger sync before it serves.
 const SYNC_LATER_BYTES: u64 = 32 << 20;
 
 /// Simulations write little, and their journals must fill up too.
@@ -44,7 +44,7 @@ pub(super) fn client_listeners(config: &BrokerConfig) -> impl Iterator<Item = &L
     listeners.filter(|listener| !network.controller_listener_names.contains(&listener.name))
 }
 
-/// Binds every listener, controllers' included: a taken port is found before anything is opened.
+/// Binds every listener, including the controller's, so that a port in use is detected before any file is opened.
 pub(super) async fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, NodeError> {
     let mut bound = Vec::new();
     for listener in &config.network.listeners {
@@ -79,7 +79,7 @@ fn journal_bytes(config: &BrokerConfig, disk: &SharedDisk, is_real: bool) -> u64
     }
 }
 
-/// Opens and loads the log directories. Blocks; `blocking` says whether threads may help.
+/// Opens and loads the log directories. Blocks; `blocking` determines whether recovery may use several threads.
 pub(super) fn logs(
     blocking: Blocking,
     config: &BrokerConfig,
@@ -97,7 +97,7 @@ pub(super) fn logs(
             node_id: config.node_id,
             cluster_id: None,
             defaults: LogConfig::default(),
-            // The other half is for connections, and for what is open only for a moment.
+            // The other half is for connections and briefly opened files.
             max_open_files: (descriptor_limit() / 2).min(OPEN_FILES),
             recovery_threads: if is_real { threads.unwrap_or(1) } else { 1 },
             sync_later_bytes: if is_real { SYNC_LATER_BYTES } else { 0 },
@@ -112,7 +112,7 @@ pub(super) fn logs(
         tracing::error!(%partition, %error, "failed to load a partition's log; this replica is offline");
     }
     for (partition, report) in &loaded.recovered {
-        // After a crash all are read, and there may be tens of thousands.
+        // After a crash, tens of thousands of logs may be recovered, so only those that lost bytes are logged.
         if report.cut_bytes > 0 || report.lost_synced {
             tracing::info!(%partition, ?report, "recovered a partition's log");
         }
@@ -127,7 +127,7 @@ pub(super) fn logs(
     Ok(Arc::new(manager))
 }
 
-/// What the quorum is opened with.
+/// The arguments for opening the quorum.
 pub(super) struct QuorumParts {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) disk: SharedDisk,
@@ -141,14 +141,14 @@ pub(super) struct QuorumParts {
     pub(super) observer: Option<ImageObserver>,
 }
 
-/// What opening the quorum gives.
+/// The result of opening the quorum.
 pub(super) struct Opened {
     pub(super) cluster_id: Arc<str>,
     pub(super) quorum: Quorum,
     pub(super) image: Watch<MetadataImage>,
 }
 
-/// Opens the quorum on the runtime that it shall live on.
+/// Opens the quorum on the runtime that will run its tasks.
 pub(super) async fn quorum_on(
     runtime: &tokio::runtime::Handle,
     parts: QuorumParts,
@@ -157,7 +157,7 @@ pub(super) async fn quorum_on(
     opened.map_err(|error| NodeError::Failed(error.to_string()))?
 }
 
-/// Whoever runs alone must be enough for its quorum.
+/// Fails if a standalone node's metadata log names other voters, which it could never reach.
 pub(super) fn check_lone(mesh: &MeshSource, quorum: &Quorum, own: i32) -> Result<(), NodeError> {
     let voters = quorum.status().voters.into_iter();
     let voters = voters.map(|voter| voter.node_id);
@@ -171,12 +171,11 @@ pub(super) fn check_lone(mesh: &MeshSource, quorum: &Quorum, own: i32) -> Result
     )))
 }
 
-/// The id of the directory that holds the metadata log, and whether it is none of the log
-/// directories.
+/// Returns the id of the directory that holds the metadata log, and whether it is separate from the log directories.
 async fn metadata_directory(parts: &QuorumParts) -> Result<(Uuid, bool), NodeError> {
     let path = PathBuf::from(&parts.config.metadata_log_dir);
     if let Some(listed) = parts.logs.directories().find(|dir| dir.path() == path) {
-        // Whoever votes without a directory would vote again without it.
+        // A voter must not start without the directory that stores its votes, or it could vote twice.
         return match listed.offline_reason() {
             None => Ok((listed.id(), false)),
             Some(reason) => Err(NodeError::Failed(reason)),
@@ -189,9 +188,9 @@ async fn metadata_directory(parts: &QuorumParts) -> Result<(Uuid, bool), NodeErr
     Ok((parts.blocking.run(claim).await?, true))
 }
 
-/// How fast the quorum reacts. Votes are synced by disks that may be busy, and appends cross networks: each has
-/// to be answered within three quarters of `election_min` and `heartbeat`. Who is proved to be dead is replaced at
-/// once all the same.
+/// Returns the quorum's timeouts. They allow for busy disks and networks: a vote needs its response within three
+/// quarters of `election_min`, and an append within three quarters of `heartbeat`. A leader whose process is confirmed
+/// to have exited is still replaced immediately.
 pub(super) fn timers(config: &BrokerConfig) -> Timers {
     let election_min = odeon_actors::settings::election_timeout(config.quorum.election_timeout_ms);
     Timers {
@@ -263,7 +262,7 @@ fn waiting_for(voters: &[(i32, String)], missing: &[i32]) -> String {
     }
 }
 
-/// Finds or founds the cluster, makes the log directories its own, and starts the replica.
+/// Joins or bootstraps the cluster, assigns the log directories to it, and starts the Raft replica.
 async fn quorum(parts: QuorumParts) -> Result<Opened, NodeError> {
     let config = &parts.config;
     let metadata_dir = Path::new(&config.metadata_log_dir);

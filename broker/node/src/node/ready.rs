@@ -39,16 +39,16 @@ impl Node {
         let limit_ms = self.handle.config.initial_broker_registration_timeout_ms;
         let limit = match u64::try_from(limit_ms) {
             Ok(limit_ms) if is_broker => Duration::from_millis(limit_ms),
-            // The others of a controller's quorum may be started by hand.
+            // A controller waits indefinitely, because the other voters may be started by hand.
             _ => NEVER,
         };
         let ready = async {
             if !is_broker {
-                // A controller serves as soon as it has heard from the leader, or leads.
+                // A controller is ready once it has applied a metadata entry, as leader or follower.
                 return image.wait_for(|image| image.position().index > 0).await.map(drop);
             }
             let epoch = status.wait_for(|status| status.unfenced).await?.broker_epoch;
-            // Others may have decided it, and this node learns of it later.
+            // The controller may be on another node, so this node's image can show the unfencing later.
             let shown = |image: &MetadataImage| {
                 let broker = image.broker(own);
                 broker.is_some_and(|broker| broker.epoch >= epoch && !broker.fenced)

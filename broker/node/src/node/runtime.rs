@@ -35,7 +35,7 @@ impl From<tokio::runtime::Runtime> for SystemRuntime {
 
 impl Drop for SystemRuntime {
     fn drop(&mut self) {
-        // A runtime must not be waited for inside another one.
+        // Dropping a runtime blocks, which panics inside another runtime.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

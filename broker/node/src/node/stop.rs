@@ -10,7 +10,7 @@ use odeon_kernel::{Watch, watch};
 use super::Node;
 use super::health::reaches_majority;
 
-/// How long the controller may take to move what this broker leads.
+/// How long the controller may take to move this broker's leaderships.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(10);
 
 /// How often a stopping node checks its links to the voters, and after how many checks in a row without a majority
@@ -43,7 +43,7 @@ impl Node {
         tracing::debug!(?exit, "supervision tree stopped");
         let logs = handle.logs.clone();
         let broker_epoch = match status.get().broker_epoch {
-            // It took no part, so what counted before still does.
+            // The broker never registered, so its previous epoch is still the valid one.
             -1 => logs.previous_broker_epoch(),
             epoch => epoch,
         };

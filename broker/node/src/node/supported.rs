@@ -7,7 +7,7 @@ use odeon_model::config::{
 
 use super::{MeshSource, NodeError};
 
-/// Refuses what this version does not do, instead of doing something else.
+/// Rejects a configuration that this version cannot honour.
 pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Result<(), NodeError> {
     let refuse = |text: String| Err(NodeError::Unsupported(text));
     if config.properties.get("config.providers").is_some_and(|list| !list.trim().is_empty()) {
@@ -57,7 +57,7 @@ fn ignored_settings(config: &BrokerConfig) -> Vec<IgnoredSetting> {
     review_broker(&config.properties, &SecurityInUse::of(config.layers()))
 }
 
-/// Rejects settings without which more would be allowed, or something else would be done, than they say.
+/// Rejects unsupported settings if ignoring them would allow more, or do something else, than they specify.
 fn check_keys(config: &BrokerConfig) -> Result<(), NodeError> {
     let mut rejected = ignored_settings(config);
     rejected.retain(|setting| setting.is_rejected);

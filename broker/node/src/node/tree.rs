@@ -1,4 +1,4 @@
-//! The supervision tree of a node, from the ground up.
+//! Builds the supervision tree of a node: `Ground`, `Roles` and `Edge`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ pub(super) struct TreeArguments {
     pub(super) system: tokio::runtime::Handle,
 }
 
-/// A tree that runs.
+/// A running supervision tree.
 pub(super) struct RunningTree {
     pub(super) handle: NodeHandle,
     pub(super) gateway: Arc<GatewayState>,
@@ -120,7 +120,7 @@ pub(super) async fn start_tree(
     let roles = roles(&parts, &gateway, broker, coordinators, options("Roles"));
     let ground_options = options("Ground").intensity(3, Duration::from_secs(60));
     let ground = ground(&parts, &quotas, ground_options, &new_handle());
-    // The root is needed by the console below it: its handle is known before it runs.
+    // The console is a descendant of the root and needs its handle, so the handle is created before the root starts.
     let (root_handle, edge_handle) = (new_handle(), new_handle());
     let application = Application::new(&parts.actors, &gateway, &life);
     let connect = connect.map(|prepared| NodeWorker::new(prepared, &gateway, life.clone()));
@@ -386,7 +386,7 @@ pub(super) fn connection_limits(config: &BrokerConfig) -> ConnectionLimits {
         frame_bytes: count(network.socket_request_max_bytes),
         in_flight_bytes: CONNECTION_BYTES,
         in_flight_requests: CONNECTION_REQUESTS,
-        // Negative is never.
+        // A negative value disables the timeout.
         idle: u64::try_from(network.connections_max_idle_ms)
             .map_or(super::NEVER, Duration::from_millis),
     }

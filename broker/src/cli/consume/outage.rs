@@ -1,4 +1,4 @@
-//! Tells a quiet topic from one that cannot be read. The consumer itself retries indefinitely in both cases.
+//! Distinguishes an idle topic from an unreadable one. The consumer itself retries indefinitely in both cases.
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use odeon_kernel::log_levels::{LoggerLevel, ROOT_LOGGER};
 use tracing::level_filters::LevelFilter;
 
-/// It writes the cluster's cookie at debug level, and calls every end of a link a warning.
+/// This crate logs the cluster's cookie at debug level, and every closed link as a warning.
 const RESTRICTED: &str = "ractor_cluster";
 /// The loggers that are always listed. `kafka-configs.sh` changes only those that are listed.
 const LISTED: &str = "root odeon odeon::node odeon_actors odeon_actors::broker odeon_actors::cleaner \

@@ -27,7 +27,7 @@ const TICKS_PER_LINE: u64 = 5;
 
 type SharedMetrics = Arc<Mutex<MirrorMetrics>>;
 
-/// Copies until it is told to stop.
+/// Copies until a signal stops it.
 pub(super) async fn run(args: RunArgs) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
     odeon_kernel::system::raise_descriptor_limit();

@@ -1,4 +1,4 @@
-//! `odeon node kill-actor`: asks a node's console to end an actor.
+//! `odeon node kill-actor`: kills an actor through its node's console.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(in crate::cli) struct KillActorArgs {
     json: bool,
 }
 
-/// How long the node may take.
+/// The timeout of the request.
 const LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
@@ -72,7 +72,7 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
     })
 }
 
-/// Sends the request; the answer's status and body.
+/// Sends the request, and returns the response's status and body.
 fn ask(url: &str, properties: &ConfigMap, path: &str) -> Result<(u16, Value), Failure> {
     let client = HttpClient::new(url, properties, None, LIMIT)?;
     let console = url.trim_start_matches("http://");

@@ -32,7 +32,7 @@ pub(super) async fn apply(admin: &Admin, moves: &[Move], rate: u64) -> Result<()
     alter_nodes(admin, |node| nodes.contains(&node), &set).await
 }
 
-/// Says so if the throttle of an earlier command applies to one of these moves.
+/// Prints a note if the throttle of an earlier command applies to one of these reassignments.
 pub(super) async fn note_earlier(admin: &Admin, moves: &[Move]) -> Result<(), Failure> {
     let copying = || moves.iter().filter(|one| one.added().next().is_some());
     let topics = BTreeSet::from_iter(copying().map(|one| &*one.partition.topic));

@@ -40,7 +40,7 @@ const UNPREFIXED: [&str; 7] = [
     "RACK_COMMAND",
 ];
 
-/// What the environment says about a node.
+/// A node's settings from environment variables.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Environment {
     pub(super) settings: ConfigMap,

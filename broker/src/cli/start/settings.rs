@@ -279,7 +279,7 @@ fn console(text: Option<&str>, default_port: u16) -> Result<Option<HostPort>, Fa
     }
 }
 
-/// An address of a console, whose port need not be named.
+/// Parses a console's address, whose port is optional.
 pub(in crate::cli) fn console_address(text: &str) -> Result<HostPort, Failure> {
     address_with_default_port(text, parse_address(DEFAULT_CONSOLE)?.port)
 }

@@ -1,7 +1,7 @@
-//! `odeon topic adopt`: topics of Apache Kafka become topics of a node that is not running.
+//! `odeon topic adopt`: imports topics of Apache Kafka into a stopped node.
 //!
-//! Only a node writes its log directories, so the command is one for as long as it takes: it opens
-//! no socket, takes the topics over, and stops. A node that runs keeps the directories locked.
+//! Only a node may write its log directories, so the command starts one without sockets, imports the topics, and stops
+//! it. A running node keeps the directories locked.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -72,7 +72,7 @@ pub(in crate::cli) struct AdoptArgs {
     json: bool,
 }
 
-/// Topics that are not taken by `--all`: they mean nothing without the cluster they come from.
+/// The topics that `--all` skips, because they are meaningless outside their original cluster.
 const NOT_ALL: [&str; 2] = ["__cluster_metadata", "__transaction_state"];
 
 type Found = BTreeMap<String, Vec<LogSource>>;
@@ -112,13 +112,13 @@ fn source_cluster(args: &AdoptArgs, found: &Found) -> Result<SourceCluster, Fail
     Ok(SourceCluster::read(&disk, roots.chain(named).collect(), statics))
 }
 
-/// The partitions that are meant, by topic.
+/// Finds the selected partitions, by topic.
 fn find(args: &AdoptArgs) -> Result<Found, Failure> {
     let disk: SharedDisk = Arc::new(RealDisk);
     let mut found = Found::new();
     for path in &args.sources {
         let sources = LogSource::find(&disk, path).map_err(failed)?;
-        // A partition's own directory says by itself what is meant.
+        // A path to a partition's own directory selects that partition.
         let is_one = matches!(&sources[..], [one] if one.folder.ends_with(path.file_name().unwrap_or_default()));
         for source in sources {
             let topic = &*source.partition.topic;
@@ -149,7 +149,7 @@ fn find(args: &AdoptArgs) -> Result<Found, Failure> {
     Ok(found)
 }
 
-/// Takes over one topic after the other, also behind one that cannot be; after a signal none any more.
+/// Imports the topics one by one. Continues after a failed topic, and stops after the current one on a signal.
 async fn adopt_all(
     node: &Node,
     args: &AdoptArgs,
@@ -220,7 +220,7 @@ async fn adopt_all(
     failure.map_or(Ok(()), Err)
 }
 
-/// Settings are for the people's topics: the cluster's own have theirs.
+/// The given settings apply only to user topics; the offsets topic has its own.
 fn configs(args: &AdoptArgs, topic: &str) -> Vec<(String, String)> {
     if topic == OFFSETS_TOPIC { Vec::new() } else { args.configs.clone() }
 }

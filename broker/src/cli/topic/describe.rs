@@ -44,7 +44,7 @@ pub(super) async fn run(args: DescribeArgs) -> Result<(), Failure> {
         match result {
             Ok(topic) => {
                 let mut configs = admin.topic_configs(&topic.name).await?;
-                // What an acknowledgement is worth is never a secret.
+                // The durability is always shown, because it determines what an acknowledgement guarantees.
                 configs.retain(|one| args.all_configs || one.is_set || one.name == DURABILITY);
                 if args.json {
                     described.push(to_json(&topic, &configs, &stats));

@@ -56,8 +56,8 @@ fn write(disk: &SharedDisk, path: &str, text: &str) {
     disk.write_atomic(path.as_ref(), text.as_bytes()).unwrap();
 }
 
-/// Asserts that a start is refused with `expected` in the message, and changes nothing.
-async fn assert_refused(disk: &SharedDisk, settings: &str, expected: &str) -> String {
+/// Asserts that a start is rejected with `expected` in the message, and changes nothing.
+async fn assert_rejected(disk: &SharedDisk, settings: &str, expected: &str) -> String {
     let before = files(disk, "/".as_ref());
     let text = match start(disk, settings).await {
         Err(NodeError::ExistingCluster(text)) => text,
@@ -77,7 +77,7 @@ async fn assert_intact(disk: &SharedDisk, settings: &str) {
 }
 
 #[tokio::test]
-async fn a_configuration_that_hides_data_is_refused_and_an_added_directory_is_not() {
+async fn a_configuration_that_hides_data_is_rejected_and_an_added_directory_is_not() {
     let disk = used("").await;
     for (settings, expected) in [
         ("log.dirs=/b,/a", "Set metadata.log.dir=/a"),
@@ -88,7 +88,7 @@ async fn a_configuration_that_hides_data_is_refused_and_an_added_directory_is_no
         ("log.dirs=/a,/b odeon.cluster.id=second", "/a has cluster.id=first"),
         ("log.dirs=/a,/b node.id=2 controller.quorum.voters=2@a:1", "node.id=1"),
     ] {
-        assert_refused(&disk, settings, expected).await;
+        assert_rejected(&disk, settings, expected).await;
     }
     assert_intact(&disk, "log.dirs=/new,/b,/a metadata.log.dir=/a").await;
     // It has no partitions, so it can be removed again.
@@ -96,38 +96,38 @@ async fn a_configuration_that_hides_data_is_refused_and_an_added_directory_is_no
 }
 
 #[tokio::test]
-async fn an_unmounted_disk_is_refused_until_it_is_back_or_given_up() {
+async fn an_unmounted_disk_is_rejected_until_it_is_back_or_given_up() {
     let disk = used("").await;
     for dir in ["/a", "/b"] {
         disk.rename(dir.as_ref(), "/away".as_ref()).unwrap();
         let expected = format!("the log directory {dir} is empty or missing");
-        assert_refused(&disk, "log.dirs=/a,/b", &expected).await;
+        assert_rejected(&disk, "log.dirs=/a,/b", &expected).await;
         disk.rename("/away".as_ref(), dir.as_ref()).unwrap();
     }
     disk.rename("/b".as_ref(), "/moved".as_ref()).unwrap();
     assert_intact(&disk, "log.dirs=/a,/moved").await;
     disk.remove_dir_all("/moved".as_ref()).unwrap();
-    assert_refused(&disk, "log.dirs=/a,/moved", "delete /a/odeon-directories").await;
+    assert_rejected(&disk, "log.dirs=/a,/moved", "delete /a/odeon-directories").await;
     disk.remove_file("/a/odeon-directories".as_ref()).unwrap();
     assert_intact(&disk, "log.dirs=/a,/moved").await;
 }
 
 #[tokio::test]
-async fn a_sole_voter_without_its_metadata_log_is_refused() {
+async fn a_sole_voter_without_its_metadata_log_is_rejected() {
     let settings = "log.dirs=/a,/b metadata.log.dir=/meta";
     let disk = used(settings).await;
     disk.remove_file("/meta/__cluster_metadata-0/raft-state".as_ref()).unwrap();
-    assert_refused(&disk, settings, "is corrupt or incomplete").await;
+    assert_rejected(&disk, settings, "is corrupt or incomplete").await;
     disk.remove_dir_all("/meta".as_ref()).unwrap();
-    assert_refused(&disk, settings, "/a holds partitions such as one-0").await;
+    assert_rejected(&disk, settings, "/a holds partitions such as one-0").await;
     for partition in ["/a/one-0", "/b/two-0"] {
         disk.remove_dir_all(partition.as_ref()).unwrap();
     }
-    assert_refused(&disk, settings, "/a has been used in cluster first").await;
+    assert_rejected(&disk, settings, "/a has been used in cluster first").await;
 }
 
 #[tokio::test]
-async fn a_sole_voter_with_a_corrupt_file_is_refused_with_the_cause() {
+async fn a_sole_voter_with_a_corrupt_file_is_rejected_with_the_cause() {
     let disk = used("").await;
     for (file, expected) in [
         ("/a/__cluster_metadata-0/00000000000000000000.raft", "had been synced to disk"),
@@ -139,7 +139,7 @@ async fn a_sole_voter_with_a_corrupt_file_is_refused_with_the_cause() {
             let mut bytes = intact.clone();
             bytes[position] ^= 0x80;
             disk.write_atomic(file.as_ref(), &bytes).unwrap();
-            assert_refused(&disk, "log.dirs=/a,/b", expected).await;
+            assert_rejected(&disk, "log.dirs=/a,/b", expected).await;
         }
         disk.write_atomic(file.as_ref(), &intact).unwrap();
     }
@@ -195,7 +195,7 @@ async fn a_missing_meta_properties_can_be_recreated_from_the_message() {
     let disk = used("").await;
     for file in ["/a/meta.properties", "/b/meta.properties"] {
         disk.remove_file(file.as_ref()).unwrap();
-        let text = assert_refused(&disk, "log.dirs=/a,/b", "meta.properties is missing").await;
+        let text = assert_rejected(&disk, "log.dirs=/a,/b", "meta.properties is missing").await;
         let lines: Vec<_> = text.split('`').skip(1).step_by(2).collect();
         write(&disk, file, &lines.join("\n"));
         assert_intact(&disk, "log.dirs=/a,/b").await;
@@ -203,7 +203,7 @@ async fn a_missing_meta_properties_can_be_recreated_from_the_message() {
 }
 
 #[tokio::test]
-async fn a_directory_that_kafka_has_used_is_refused_and_one_that_it_formatted_is_not() {
+async fn a_directory_that_kafka_has_used_is_rejected_and_one_that_it_formatted_is_not() {
     let formatted = "version=1\nnode.id=1\ncluster.id=kafka\n";
     for (meta, file, expected) in [
         ("version=0\nbroker.id=1\n", "/k/.lock", "ZooKeeper mode"),
@@ -214,8 +214,8 @@ async fn a_directory_that_kafka_has_used_is_refused_and_one_that_it_formatted_is
         write(&disk, "/k/meta.properties", meta);
         write(&disk, "/k/bootstrap.checkpoint", "");
         write(&disk, file, "");
-        assert_refused(&disk, "log.dirs=/k", expected).await;
-        assert_refused(&disk, "log.dirs=/new,/k", "odeon topic adopt /k").await;
+        assert_rejected(&disk, "log.dirs=/k", expected).await;
+        assert_rejected(&disk, "log.dirs=/new,/k", "odeon topic adopt /k").await;
     }
     let disk = disk();
     write(&disk, "/k/meta.properties", formatted);

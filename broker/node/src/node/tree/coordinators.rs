@@ -1,4 +1,4 @@
-//! The coordinators of a node, before there are any.
+//! The settings and routers of a node's group and transaction coordinators.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use odeon_model::config::BrokerConfig;
 
 use super::TreeArguments;
 
-/// The routers to coordinators that will be children of `supervisor`; other nodes may ask them.
+/// Creates the routers to the coordinators that will be children of `supervisor`. They serve other nodes too.
 pub(super) fn coordinators(
     parts: &TreeArguments,
     controller: &ControllerHandle,
@@ -59,7 +59,7 @@ pub(super) fn coordinators(
     Coordinators { groups, transactions }
 }
 
-/// What the broker's settings say about groups.
+/// Derives the group coordinators' settings from the broker's.
 fn group_config(config: &BrokerConfig, limits: &Limits) -> GroupConfig {
     let (groups, offsets) = (&config.groups, &config.offsets);
     let int = |setting: i64| i32::try_from(setting).unwrap_or(i32::MAX);
@@ -101,7 +101,7 @@ fn consumer_group_config(config: &BrokerConfig) -> ConsumerGroupConfig {
     }
 }
 
-/// What the broker's settings say about transactions.
+/// Derives the transaction coordinators' settings from the broker's.
 fn transaction_config(config: &BrokerConfig, limits: &Limits) -> TransactionConfig {
     let transactions = &config.transactions;
     TransactionConfig {

@@ -68,14 +68,14 @@ pub(super) fn ground(
                 (Mover, mover.clone())
             });
         let quorum = ChildSpec::task("Quorum", move || quorum_guard::run(quorum.clone()));
-        // Storage and the quorum fail for good: without pauses, the node soon ends.
+        // Failures of storage and the quorum are permanent. Without a backoff, their restarts soon stop the node.
         let others = [storage, mover.backoff(backoff), quorum];
         let cleaner = cleaner.map(|cleaner| cleaner.backoff(backoff));
         mesh.into_iter().chain(others).chain(cleaner).collect()
     })
 }
 
-/// What the cleaner is started with, where there is one.
+/// Returns the log cleaner's arguments, if this node runs one.
 fn cleaner_arguments(parts: &TreeArguments) -> Option<CleanerArguments> {
     let (node_id, properties) = (parts.config.node_id, parts.config.properties.clone());
     let quota = BrokerQuota::new(

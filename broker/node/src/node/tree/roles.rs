@@ -17,7 +17,7 @@ use odeon_metadata::Endpoint;
 
 use super::TreeArguments;
 
-/// What the roles are made of, kept for their restarts.
+/// The arguments of a node's roles, which are kept for restarts.
 struct Roles {
     broker: BrokerArguments,
     node: NodeHandle,
@@ -82,7 +82,7 @@ impl Roles {
                 on(system.clone(), BrokerActor, arguments.clone(), slot.clone(), parent)
             })
         };
-        // The broker actor knows its replicas and coordinators: it starts over when they do.
+        // The broker actor tracks its replicas and coordinators, so it restarts when their supervisors do.
         let hosts = self
             .node
             .supervisor_options("Broker")

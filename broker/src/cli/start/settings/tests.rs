@@ -56,7 +56,7 @@ fn listeners(settings: &Settings) -> String {
 }
 
 #[test]
-fn without_options_the_defaults_of_a_lone_node_hold() {
+fn without_options_the_standalone_defaults_apply() {
     let settings = start(&[]).unwrap();
     assert!(listeners(&settings).starts_with("PLAINTEXT://127.0.0.1:9092 "));
     assert_eq!(settings.config.log_dirs, ["odeon-data"]);
@@ -119,7 +119,7 @@ fn options_go_before_a_file() {
 }
 
 #[test]
-fn what_is_not_valid_stops_the_start_and_names_the_key() {
+fn an_invalid_setting_stops_the_start_and_names_the_key() {
     for (line, named) in [
         (["--set", "num.partitions=many"], "num.partitions"),
         (["--set", "log.dirs="], "log.dirs"),
@@ -136,7 +136,7 @@ fn what_is_not_valid_stops_the_start_and_names_the_key() {
 }
 
 #[test]
-fn a_node_of_many_has_its_address_its_data_and_three_replicas() {
+fn a_cluster_node_gets_its_address_its_data_directory_and_three_replicas() {
     let cluster = "127.0.0.1:9092,127.0.0.1:9094,127.0.0.1:9096";
     let settings = start(&["--cluster", cluster, "--node", "2"]).unwrap();
     let config = &settings.config;

@@ -76,7 +76,7 @@ fn a_broker_among_the_bootstrap_servers_does_not_become_a_voter() {
 }
 
 #[test]
-fn a_cluster_with_another_id_or_without_another_voter_is_refused() {
+fn a_cluster_with_another_id_or_without_another_voter_is_rejected() {
     for (cluster_id, voters) in [(Some("b"), &[1, 2, 3][..]), (None, &[1])] {
         let decided = decision(State::New, cluster_id, &[(2, member(voters))]);
         assert!(matches!(decided, Decision::Refuse(_)), "{decided:?}");
