@@ -35,7 +35,6 @@ mod mesh;
 mod metrics;
 mod open;
 mod probes;
-mod ready;
 pub mod registry;
 mod runtime;
 mod security;

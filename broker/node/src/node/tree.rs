@@ -4,16 +4,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_actors::broker::{BrokerArguments, BrokerStatus};
-use odeon_actors::controller::{self, ControllerHandle, ControllerLink};
+use odeon_actors::balancer::Balancer;
+use odeon_actors::broker::{BrokerActor, BrokerArguments, BrokerStatus};
+use odeon_actors::cleaner::{Cleaner, CleanerArguments};
+use odeon_actors::controller::{
+    self, ClusterController, ControllerArguments, ControllerHandle, ControllerLink,
+};
 use odeon_actors::coordinators::Coordinators;
 use odeon_actors::limits::Limits;
+use odeon_actors::mover::{Mover, MoverArguments};
 use odeon_actors::node::{NodeHandle, NodeParts};
 use odeon_actors::partition::{IsrChanger, RoutingTable};
 use odeon_actors::peer_links::PeerLinks;
 use odeon_actors::producer_ids::ProducerIds;
-use odeon_actors::quota::ReplicationQuotas;
-use odeon_actors::tiering::RemoteStorage;
+use odeon_actors::quorum_guard;
+use odeon_actors::quota::{BrokerQuota, ReplicationQuotas};
+use odeon_actors::storage::{Storage, StorageArguments};
+use odeon_actors::tiering::{OffsetArchiver, RemoteStorage};
 use odeon_console::{Console, ConsoleArguments, Metrics, NodeAgent, Sources};
 use odeon_gateway::connection::ConnectionLimits;
 use odeon_gateway::http::HttpAccess;
@@ -26,13 +33,13 @@ use odeon_gateway::telemetry::Telemetry;
 use odeon_gateway::tls::TlsListeners;
 use odeon_gateway::{GatewayState, Listener, ListenerConfig, Listening};
 use odeon_kernel::supervisor::{
-    Backoff, ChildSpec, Restart, RootSupervisor, Strategy, Supervisor, SupervisorHandle,
-    SupervisorOptions,
+    Backoff, Child, ChildSpec, Restart, RootSupervisor, StopOrder, Strategy, Supervisor,
+    SupervisorHandle, SupervisorOptions, spawn_counted,
 };
 use odeon_kernel::{Blocking, ByteBudget, Rng, SharedClock, Slot, Stalls, View, Watch, watch};
 use odeon_log::LogManager;
 use odeon_mesh::{ClusterMesh, Mesh};
-use odeon_metadata::MetadataImage;
+use odeon_metadata::{Endpoint, MetadataImage};
 use odeon_model::Uuid;
 use odeon_model::config::BrokerConfig;
 use odeon_quorum::Quorum;
@@ -40,16 +47,12 @@ use odeon_quorum::Quorum;
 use super::application::{Application, Definition};
 use super::connect::{NodeWorker, Prepared};
 use super::health::Health;
+use super::mesh::MeshGuard;
 use super::open::Bound;
 use super::registry::NodeRegistry;
 use super::{NodeError, acls};
 
 mod coordinators;
-mod ground;
-mod roles;
-
-use ground::ground;
-use roles::{endpoints, roles};
 
 /// Request bytes in flight on one connection; a larger frame is admitted alone.
 const CONNECTION_BYTES: usize = 2 << 20;
@@ -390,4 +393,232 @@ pub(super) fn connection_limits(config: &BrokerConfig) -> ConnectionLimits {
         idle: u64::try_from(network.connections_max_idle_ms)
             .map_or(super::NEVER, Duration::from_millis),
     }
+}
+
+fn ground(
+    parts: &TreeArguments,
+    quotas: &ReplicationQuotas,
+    options: SupervisorOptions,
+    handle: &SupervisorHandle,
+) -> ChildSpec {
+    let millis = |setting: i64| Duration::from_millis(u64::try_from(setting).unwrap_or(1));
+    let storage = StorageArguments {
+        logs: parts.logs.clone(),
+        routing: parts.routing.clone(),
+        retention_interval: millis(parts.config.logs.retention_check_interval_ms),
+        checkpoint_interval: millis(parts.config.logs.flush_offset_checkpoint_interval_ms),
+        scrub_bytes: usize::try_from(parts.config.logs.scrub_bytes_per_second).unwrap_or(0),
+        scrub_progress: parts.scrub_progress.clone(),
+        blocking: parts.blocking,
+        clock: parts.clock.clone(),
+    };
+    let mover = MoverArguments {
+        logs: parts.logs.clone(),
+        quota: quotas.directories.clone(),
+        stalls: parts.stalls.clone(),
+        blocking: parts.blocking,
+        clock: parts.clock.clone(),
+    };
+    let cleaner = cleaner_arguments(parts);
+    let quorum = parts.quorum.clone();
+    let clock = parts.clock.clone();
+    let mesh = parts.cluster.clone().map(|mesh| MeshGuard {
+        mesh,
+        config: parts.config.clone(),
+        image: parts.image.clone(),
+        quorum: parts.quorum.clone(),
+    });
+    Supervisor::child(handle, options, Restart::Permanent, move || {
+        let (storage, mover, quorum) = (storage.clone(), mover.clone(), quorum.clone());
+        let cleaner = cleaner.clone().map(|arguments| {
+            let slot = Slot::new(clock.clone());
+            ChildSpec::actor("Cleaner", Restart::Permanent, &slot, move || {
+                (Cleaner, arguments.clone())
+            })
+        });
+        let mesh = mesh.clone().map(|guard| ChildSpec::task("Mesh", move || guard.clone().run()));
+        let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+        let storage =
+            ChildSpec::actor("Storage", Restart::Permanent, &Slot::new(clock.clone()), move || {
+                (Storage, storage.clone())
+            });
+        let mover =
+            ChildSpec::actor("Mover", Restart::Permanent, &Slot::new(clock.clone()), move || {
+                (Mover, mover.clone())
+            });
+        let quorum = ChildSpec::task("Quorum", move || quorum_guard::run(quorum.clone()));
+        // Failures of storage and the quorum are permanent. Without a backoff, their restarts soon stop the node.
+        let others = [storage, mover.backoff(backoff), quorum];
+        let cleaner = cleaner.map(|cleaner| cleaner.backoff(backoff));
+        mesh.into_iter().chain(others).chain(cleaner).collect()
+    })
+}
+
+/// Returns the log cleaner's arguments, if this node runs one.
+fn cleaner_arguments(parts: &TreeArguments) -> Option<CleanerArguments> {
+    let (node_id, properties) = (parts.config.node_id, parts.config.properties.clone());
+    let quota = BrokerQuota::new(
+        "log.cleaner.io.max.bytes.per.second",
+        node_id,
+        parts.image.clone(),
+        properties.clone(),
+        parts.clock.clone(),
+    );
+    parts.config.logs.cleaner_enable.then(|| CleanerArguments {
+        logs: parts.logs.clone(),
+        quota: Arc::new(quota),
+        stalls: parts.stalls.clone(),
+        node_id,
+        image: parts.image.clone(),
+        properties,
+        blocking: parts.blocking,
+        clock: parts.clock.clone(),
+    })
+}
+
+/// The arguments of a node's roles, which are kept for restarts.
+struct Roles {
+    broker: BrokerArguments,
+    node: NodeHandle,
+    controller: ControllerArguments,
+    coordinators: SupervisorHandle,
+    shares: SupervisorHandle,
+    system: tokio::runtime::Handle,
+}
+
+/// Returns the supervisor of the node's roles.
+fn roles(
+    parts: &TreeArguments,
+    gateway: &GatewayState,
+    broker: BrokerArguments,
+    coordinators: SupervisorHandle,
+    options: SupervisorOptions,
+) -> ChildSpec {
+    let roles = Roles {
+        broker,
+        node: gateway.node.clone(),
+        controller: ControllerArguments {
+            quorum: parts.quorum.clone(),
+            mesh: parts.mesh.clone(),
+            controller: gateway.node.controller.clone(),
+            image: parts.image.clone(),
+            config: parts.config.clone(),
+            clock: parts.clock.clone(),
+            rng: parts.rng.clone(),
+            first_users: parts.sasl.first_users.clone(),
+        },
+        coordinators,
+        shares: gateway.shares.supervisor().clone(),
+        system: parts.system.clone(),
+    };
+    let children = move || roles.children();
+    let handle = SupervisorHandle::new(parts.clock.clone());
+    Supervisor::child(&handle, options, Restart::Permanent, children)
+}
+
+impl Roles {
+    /// The supervisors and actors of a node's roles.
+    fn children(&self) -> Vec<ChildSpec> {
+        let clock = &self.broker.clock;
+        let many = |name: &str| {
+            self.node
+                .supervisor_options(name)
+                .stop_order(StopOrder::Concurrent)
+                .intensity(20, Duration::from_secs(60))
+        };
+        let controller = {
+            let (system, arguments) = (self.system.clone(), self.controller.clone());
+            let slot = self.node.controller.slot().clone();
+            ChildSpec::new("ClusterController", Restart::Permanent, move |parent| {
+                on(system.clone(), ClusterController, arguments.clone(), slot.clone(), parent)
+            })
+        };
+        let (system, arguments) = (self.system.clone(), self.broker.clone());
+        let slot = Slot::new(clock.clone());
+        let broker = move || {
+            let (system, arguments, slot) = (system.clone(), arguments.clone(), slot.clone());
+            ChildSpec::new("BrokerActor", Restart::Permanent, move |parent| {
+                on(system.clone(), BrokerActor, arguments.clone(), slot.clone(), parent)
+            })
+        };
+        // The broker actor tracks its replicas and coordinators, so it restarts when their supervisors do.
+        let hosts = self
+            .node
+            .supervisor_options("Broker")
+            .strategy(Strategy::RestForOne)
+            .intensity(5, Duration::from_secs(60));
+        let handles = (self.broker.replicas.clone(), self.coordinators.clone());
+        let (replicas, coordinators) = (many("Replicas"), many("Coordinators"));
+        let node = self.node.clone();
+        let shares = (self.shares.clone(), many("Shares"));
+        let hosted = move || {
+            let child = |handle, options: &SupervisorOptions| {
+                Supervisor::child(handle, options.clone(), Restart::Permanent, Vec::new)
+            };
+            let mut children = vec![
+                child(&handles.0, &replicas),
+                child(&handles.1, &coordinators),
+                child(&shares.0, &shares.1),
+                broker(),
+            ];
+            children.extend(tiering(&node));
+            children
+        };
+        let handle = SupervisorHandle::new(clock.clone());
+        let broker = Supervisor::child(&handle, hosts, Restart::Permanent, hosted);
+        let broker = self.node.config.roles.broker.then_some(broker);
+        let balancer = [Balancer::child_spec(&self.node)];
+        [controller].into_iter().chain(broker).chain(balancer).collect()
+    }
+}
+
+/// Returns the supervisor of tiered storage, if the node has a store.
+fn tiering(node: &NodeHandle) -> Option<ChildSpec> {
+    let storage = node.tiering.clone()?;
+    let context = node.tiering_context();
+    let handle = SupervisorHandle::new(node.clock.clone());
+    let options = node.supervisor_options("Tiering");
+    let children = move || {
+        let mut children = storage.children(&context);
+        children.push(OffsetArchiver::child_spec(&context, storage.store()));
+        children
+    };
+    Some(Supervisor::child(&handle, options, Restart::Permanent, children))
+}
+
+/// Starts an actor on another runtime than its supervisor's.
+async fn on<A>(
+    runtime: tokio::runtime::Handle,
+    actor: A,
+    arguments: A::Arguments,
+    slot: Slot<A::Msg>,
+    parent: ractor::ActorCell,
+) -> Result<Child, odeon_kernel::supervisor::StartError>
+where
+    A: ractor::Actor,
+{
+    let started = runtime.spawn(spawn_counted(actor, arguments, parent)).await??;
+    slot.publish(started.0.clone());
+    Ok(started.into())
+}
+
+/// The advertised listeners, with the bound ports in place of port 0.
+fn endpoints(parts: &TreeArguments) -> Vec<Endpoint> {
+    let network = &parts.config.network;
+    let advertised = network.advertised_listeners.iter();
+    advertised
+        .filter(|listener| !network.controller_listener_names.contains(&listener.name))
+        .map(|listener| {
+            let bound = parts.bound.iter().find(|bound| bound.listener.name == listener.name);
+            let bound_port = bound.map_or(0, |bound| bound.listening.address().port());
+            let port = if listener.port == 0 { bound_port } else { listener.port };
+            let host = if listener.host.is_empty() {
+                odeon_kernel::system::host_name()
+            } else {
+                listener.host.clone()
+            };
+            let security_protocol = listener.protocol.code();
+            Endpoint { name: listener.name.clone(), host, port, security_protocol }
+        })
+        .collect()
 }
