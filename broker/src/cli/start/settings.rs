@@ -58,48 +58,8 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
     let names_quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
         .iter()
         .any(|key| wanted.contains_key(*key));
-    let data = args.data.as_deref().unwrap_or(DEFAULT_DATA);
-    let mut properties = match &args.config {
-        Some(file) => read(file)?,
-        None if let (Some(nodes), Some(node)) = (&args.cluster, args.node) => {
-            wanted.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
-            one_of_many(nodes, node, args.data.as_deref())?
-        }
-        None if let (Some(nodes), Some(node)) = (&args.join, args.node) => {
-            wanted.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
-            additional_broker(nodes, node, &address, args.data.as_deref())?
-        }
-        // The variables are a whole configuration. A standalone node's single replicas would not suit a cluster.
-        None if names_quorum => ConfigMap::from([("log.dirs".to_owned(), data.to_owned())]),
-        None if args.ephemeral => ephemeral_properties(&address),
-        None => default_properties(&address, data),
-    };
-    if args.config.is_some() && properties.contains_key("log.dirs") {
-        // As in Kafka, log.dirs takes precedence, so the variable must not move the file's data.
-        wanted.remove("log.dir");
-    }
-    if let Some(data) = &args.data {
-        properties.remove("log.dir");
-        wanted.remove("log.dir");
-        wanted.insert("log.dirs".to_owned(), data.clone());
-    }
-    if let Some(listen) = &listen {
-        if args.config.is_some() || names_quorum || wanted.contains_key("listeners") {
-            let mut moved = properties.clone();
-            moved.extend(wanted.clone());
-            listen_at(&mut moved, listen)?;
-            wanted.extend(moved.remove_entry("listeners"));
-            properties.remove("advertised.listeners");
-        }
-    } else if args.cluster.is_none()
-        && (args.config.is_none() || !properties.contains_key("listeners"))
-    {
-        derive_listeners(&mut wanted, args.container);
-    }
-    if let Some(dir) = &args.tiered_storage {
-        wanted.insert(tiering::ENABLE.to_owned(), "true".to_owned());
-        wanted.insert(tiering::ROOT.to_owned(), dir.clone());
-    }
+    let mut properties = base_properties(args, &address, names_quorum, &mut wanted)?;
+    apply_options(args, listen.as_ref(), names_quorum, &mut properties, &mut wanted)?;
     let set: ConfigMap = args.set.iter().cloned().collect();
     if set.contains_key("log.dir") {
         wanted.remove("log.dirs");
@@ -162,6 +122,68 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
         ports,
         topics,
     })
+}
+
+/// Returns the file's properties or the defaults. Removes the keys that `--cluster` or `--join` decide from `wanted`.
+fn base_properties(
+    args: &StartArgs,
+    address: &HostPort,
+    names_quorum: bool,
+    wanted: &mut ConfigMap,
+) -> Result<ConfigMap, Failure> {
+    let data = args.data.as_deref().unwrap_or(DEFAULT_DATA);
+    Ok(match &args.config {
+        Some(file) => read(file)?,
+        None if let (Some(nodes), Some(node)) = (&args.cluster, args.node) => {
+            wanted.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
+            one_of_many(nodes, node, args.data.as_deref())?
+        }
+        None if let (Some(nodes), Some(node)) = (&args.join, args.node) => {
+            wanted.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
+            additional_broker(nodes, node, address, args.data.as_deref())?
+        }
+        // The variables are a whole configuration. A standalone node's single replicas would not suit a cluster.
+        None if names_quorum => ConfigMap::from([("log.dirs".to_owned(), data.to_owned())]),
+        None if args.ephemeral => ephemeral_properties(address),
+        None => default_properties(address, data),
+    })
+}
+
+/// Adds the directories and listeners of the options to `wanted`, and removes the settings that contradict them.
+fn apply_options(
+    args: &StartArgs,
+    listen: Option<&HostPort>,
+    names_quorum: bool,
+    properties: &mut ConfigMap,
+    wanted: &mut ConfigMap,
+) -> Result<(), Failure> {
+    if args.config.is_some() && properties.contains_key("log.dirs") {
+        // As in Kafka, log.dirs takes precedence, so the variable must not move the file's data.
+        wanted.remove("log.dir");
+    }
+    if let Some(data) = &args.data {
+        properties.remove("log.dir");
+        wanted.remove("log.dir");
+        wanted.insert("log.dirs".to_owned(), data.clone());
+    }
+    if let Some(listen) = listen {
+        if args.config.is_some() || names_quorum || wanted.contains_key("listeners") {
+            let mut moved = properties.clone();
+            moved.extend(wanted.clone());
+            listen_at(&mut moved, listen)?;
+            wanted.extend(moved.remove_entry("listeners"));
+            properties.remove("advertised.listeners");
+        }
+    } else if args.cluster.is_none()
+        && (args.config.is_none() || !properties.contains_key("listeners"))
+    {
+        derive_listeners(wanted, args.container);
+    }
+    if let Some(dir) = &args.tiered_storage {
+        wanted.insert(tiering::ENABLE.to_owned(), "true".to_owned());
+        wanted.insert(tiering::ROOT.to_owned(), dir.clone());
+    }
+    Ok(())
 }
 
 /// Whether other nodes may connect without a cluster secret: nothing is secured, and all listeners are on loopback.
