@@ -131,7 +131,6 @@ fn check_rest(
 /// Runs a worker until a signal stops it.
 pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
-    odeon_kernel::system::raise_descriptor_limit();
     let config = connect::worker_config(&properties(&args)?, &[]).map_err(failed_start)?;
     let Seams { clock, rng, .. } = Seams::real();
     let tls = config.https().map(|keys| WorkerTls::load(keys, &clock).map(Arc::new));

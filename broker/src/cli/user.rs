@@ -135,16 +135,10 @@ pub(super) fn one_line_password(text: &str) -> Result<String, Failure> {
 
 async fn list(args: ListArgs) -> Result<(), Failure> {
     let credentials = args.cluster.connect().await?.admin().scram_credentials().await?.into_iter();
-    if args.json {
-        let object = |one: odeon_client::ScramCredential| {
-            let mechanism = one.hash.mechanism();
-            json!({"user": one.user, "mechanism": mechanism, "iterations": one.iterations})
-        };
-        return output::json(&credentials.map(object).collect());
-    }
-    let rows = credentials
-        .map(|one| vec![one.user, one.hash.mechanism().to_owned(), one.iterations.to_string()]);
-    output::table(&["USER", "MECHANISM", "ITERATIONS"], &rows.collect::<Vec<_>>())
+    let objects = credentials.map(|one| {
+        json!({"user": one.user, "mechanism": one.hash.mechanism(), "iterations": one.iterations})
+    });
+    output::objects(args.json, &["user", "mechanism", "iterations"], objects.collect())
 }
 
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {

@@ -62,6 +62,7 @@ fn environment() -> Environment<'static> {
     environment.add_function("diff", |old: String, new: String| {
         Value::from_safe_string(diff::diff_html(&old, &new))
     });
+    environment.add_global("call_states", Value::from_iter(odeon_streams_pending::STATES));
     environment.add_function("url", url);
     environment.add_function("plot", plot);
     environment

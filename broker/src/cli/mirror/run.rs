@@ -30,7 +30,6 @@ type SharedMetrics = Arc<Mutex<MirrorMetrics>>;
 /// Copies until a signal stops it.
 pub(super) async fn run(args: RunArgs) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
-    odeon_kernel::system::raise_descriptor_limit();
     let metrics = SharedMetrics::default();
     let (mut running, _server) = tokio::select! {
         biased;
