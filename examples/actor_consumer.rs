@@ -12,11 +12,11 @@
 
 use std::error::Error;
 
-use odeon::Node;
 use odeon_client::{
     Client, ConsumerConfig, Delivered, DeliveryConfig, GroupConfig, OffsetReset, Record,
     Subscription,
 };
+use odeon_node::Node;
 use ractor::{Actor, ActorProcessingErr, ActorRef, async_trait};
 
 /// A shop, with the number of its incarnation.

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use odeon::Node;
+use odeon_node::Node;
 use odeon_streams::{AskError, BoxError, Caller, Durable, DurableActor, Effects, Json, Topic};
 use serde::{Deserialize, Serialize};
 

@@ -68,7 +68,7 @@ impl Actor for Printer {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let printer = Printer::default();
-    let node = odeon::Node::builder()
+    let node = odeon_node::Node::builder()
         .plugin(Plugin::sink_actor("Printer", printer.clone()))
         .start()
         .await?;

@@ -10,9 +10,9 @@
 
 use std::error::Error;
 
-use odeon::Node;
 use odeon_client::partitioner::{Partitioner, partition_for_key};
 use odeon_client::{Client, ProducerConfig, Record, Topic};
+use odeon_node::Node;
 
 /// A customer's other orders all go to one of the remaining partitions, if there are any.
 fn choose(order: &Record, topic: &Topic) -> Option<i32> {

@@ -50,7 +50,7 @@ impl Source for Counter {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let node = odeon::Node::builder().plugin(Plugin::source::<Counter>()).start().await?;
+    let node = odeon_node::Node::builder().plugin(Plugin::source::<Counter>()).start().await?;
     let worker = node.connect().ok_or("the node has no Connect worker")?;
     let mut consumer = node.client().await?.consumer(ConsumerConfig {
         isolation: Isolation::ReadCommitted,

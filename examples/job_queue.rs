@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let node = odeon::Node::builder().start().await?;
+    let node = odeon_node::Node::builder().start().await?;
     let client = Client::connect(&node.bootstrap()).await?;
 
     let finished = Arc::new(Notify::new());

@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-use odeon::{ActorContext, ActorSpec, Node};
 use odeon_client::{Record, TransactionalProducer};
+use odeon_node::{ActorContext, ActorSpec, Node};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

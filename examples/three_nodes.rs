@@ -12,8 +12,8 @@
 use std::error::Error;
 use std::time::Duration;
 
-use odeon::Node;
 use odeon_client::{Client, ConsumerConfig, GroupConfig, OffsetReset, Producer, Record};
+use odeon_node::Node;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {

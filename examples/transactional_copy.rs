@@ -12,10 +12,10 @@
 use std::error::Error;
 use std::time::Duration;
 
-use odeon::Node;
 use odeon_client::{
     Client, ConsumerConfig, GroupConfig, Isolation, OffsetReset, Record, TransactionalConfig,
 };
+use odeon_node::Node;
 
 const WAIT: Duration = Duration::from_secs(1);
 

@@ -26,7 +26,7 @@ async fn bill(order: Order) -> Result<(), HandlerError> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let node = odeon::Node::builder().start().await?;
+    let node = odeon_node::Node::builder().start().await?;
     let client = Client::connect(&node.bootstrap()).await?;
     let producer = client.producer(Default::default())?;
     for cents in [250, 990, -1] {

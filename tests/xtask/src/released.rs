@@ -16,12 +16,13 @@ pub(crate) const LAST_WITHOUT_MIRROR: &str = "205f46aa";
 pub(crate) const LAST: &str = "c33607ad";
 
 /// The crates that the released examples import.
-const IMPORTS: [&str; 13] = [
+const IMPORTS: [&str; 14] = [
     "actix",
     "actix_web",
     "odeon",
     "odeon_client",
     "odeon_connect",
+    "odeon_node",
     "odeon_streams",
     "odeon_testing",
     "ractor",
