@@ -47,7 +47,7 @@ pub(super) async fn kill(
         }
         Ok(false) => {
             let error = match sources.tree.tree(CHILDREN_SHOWN, TREE_LIMIT).await {
-                Ok(top) => whats_missing(&top, path),
+                Ok(top) => describe_missing(&top, path),
                 Err(error) => error.to_string(),
             };
             HttpResponse::NotFound().json(json!({"error": error}))
@@ -57,17 +57,17 @@ pub(super) async fn kill(
 }
 
 /// The most names that the error for an unknown actor lists.
-const NAMES_TOLD: usize = 20;
+const MAX_LISTED_NAMES: usize = 20;
 
 /// Describes how much of a path exists, and which names could follow.
-fn whats_missing(top: &SupervisionNode, path: &str) -> String {
+fn describe_missing(top: &SupervisionNode, path: &str) -> String {
     let mut at = top;
     for name in path.split('/') {
         match at.children.iter().find(|child| *child.name == *name) {
             Some(child) => at = child,
             None => {
                 let names = at.children.iter().map(|child| &*child.name);
-                let names: Vec<_> = names.take(NAMES_TOLD).collect();
+                let names: Vec<_> = names.take(MAX_LISTED_NAMES).collect();
                 let more = match at.children.len() + at.omitted > names.len() {
                     true => ", ...",
                     false => "",
@@ -114,7 +114,7 @@ mod tests {
             ("Roles/Broker", "the actor Roles/Broker is not running: its state is BackingOff"),
         ];
         for (path, text) in told {
-            assert_eq!(whats_missing(&top, path), text);
+            assert_eq!(describe_missing(&top, path), text);
         }
     }
 }

@@ -111,50 +111,50 @@ const LONE_CONTROLLER: &str = "CONTROLLER://127.0.0.1:0";
 
 /// Applies the user's settings over the defaults. A standalone node's controller settings are adjusted to match, so
 /// that the user can set the client listeners or the node id alone.
-pub fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
+pub fn apply_overrides(properties: &mut ConfigMap, mut overrides: ConfigMap) {
     let is_default = |key: &str, part: &str| {
         let value = properties.get(key);
         value.is_some_and(|value| value.contains(part))
     };
-    if !wanted.contains_key("controller.listener.names")
-        && wanted
+    if !overrides.contains_key("controller.listener.names")
+        && overrides
             .get("process.roles")
             .is_none_or(|roles| roles.contains("broker") && roles.contains("controller"))
         && is_default("listeners", LONE_CONTROLLER)
-        && let Some(listeners) = wanted.get_mut("listeners")
+        && let Some(listeners) = overrides.get_mut("listeners")
         && !listeners.to_uppercase().contains("CONTROLLER://")
     {
         *listeners = format!("{listeners},{LONE_CONTROLLER}");
     }
-    let listeners = wanted.get("listeners").or(properties.get("listeners"));
+    let listeners = overrides.get("listeners").or(properties.get("listeners"));
     if listeners.is_some_and(|listeners| listeners.contains(LONE_CONTROLLER))
-        && let Some(map) = wanted.get_mut("listener.security.protocol.map")
+        && let Some(map) = overrides.get_mut("listener.security.protocol.map")
         && !map.split(',').any(|entry| entry.trim().to_uppercase().starts_with("CONTROLLER"))
     {
         map.push_str(",CONTROLLER:PLAINTEXT");
     }
     if is_default("controller.quorum.voters", LONE_VOTERS)
-        && let Some(id) = wanted.get("broker.id").cloned()
+        && let Some(id) = overrides.get("broker.id").cloned()
     {
-        wanted.entry("node.id".to_owned()).or_insert(id);
+        overrides.entry("node.id".to_owned()).or_insert(id);
     }
     // The default voter would hide the bootstrap servers, and the node would bootstrap a cluster of its own.
-    if wanted.contains_key("controller.quorum.bootstrap.servers")
+    if overrides.contains_key("controller.quorum.bootstrap.servers")
         && is_default("controller.quorum.voters", LONE_VOTERS)
     {
-        wanted.entry("controller.quorum.voters".to_owned()).or_default();
+        overrides.entry("controller.quorum.voters".to_owned()).or_default();
     }
-    if !wanted.contains_key("controller.quorum.voters")
+    if !overrides.contains_key("controller.quorum.voters")
         && is_default("controller.quorum.voters", LONE_VOTERS)
-        && let Some(id) = wanted.get("node.id")
+        && let Some(id) = overrides.get("node.id")
     {
         let voters = LONE_VOTERS.replacen('1', id.trim(), 1);
-        wanted.insert("controller.quorum.voters".to_owned(), voters);
+        overrides.insert("controller.quorum.voters".to_owned(), voters);
     }
-    if wanted.contains_key("log.dir") && !wanted.contains_key("log.dirs") {
+    if overrides.contains_key("log.dir") && !overrides.contains_key("log.dirs") {
         properties.remove("log.dirs");
     }
-    properties.extend(wanted);
+    properties.extend(overrides);
 }
 
 /// Whether a host stands for all interfaces.
@@ -212,9 +212,9 @@ mod tests {
     fn a_standalone_controller_follows_the_configured_listeners_and_node_id() {
         let listen = HostPort { host: "127.0.0.1".to_owned(), port: 0 };
         let mut properties = default_properties(&listen, "some/dir");
-        let wanted = [("listeners", "PLAINTEXT://:9092"), ("node.id", "5")];
-        let wanted = wanted.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        set_over(&mut properties, wanted.into());
+        let overrides = [("listeners", "PLAINTEXT://:9092"), ("node.id", "5")];
+        let overrides = overrides.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        apply_overrides(&mut properties, overrides.into());
         let (config, _) = BrokerConfig::from_properties(&properties).unwrap();
         assert_eq!(config.node_id, 5);
         assert_eq!(config.quorum.voters[0].id, 5);
@@ -226,7 +226,7 @@ mod tests {
         let listen = odeon_client::parse_address("127.0.0.1:0").unwrap();
         let mut properties = default_properties(&listen, "some/dir");
         let servers = ("controller.quorum.bootstrap.servers".to_owned(), "a:9093".to_owned());
-        set_over(&mut properties, [servers].into());
+        apply_overrides(&mut properties, [servers].into());
         let (config, _) = BrokerConfig::from_properties(&properties).unwrap();
         assert_eq!(config.quorum.voters, []);
     }
@@ -235,7 +235,7 @@ mod tests {
     fn log_dir_replaces_the_default_log_dirs() {
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let mut properties: ConfigMap = [pair("log.dirs", "a")].into();
-        set_over(&mut properties, [pair("log.dir", "b")].into());
+        apply_overrides(&mut properties, [pair("log.dir", "b")].into());
         assert_eq!(properties, [pair("log.dir", "b")].into());
     }
 

@@ -25,7 +25,8 @@ pub use providers::resolve_config;
 pub mod internal {
     pub use crate::connectors::with_bundled;
     pub use crate::defaults::{
-        MEMORY_BYTES, is_every_interface, make_additional_broker, replica_properties, set_over,
+        MEMORY_BYTES, apply_overrides, is_every_interface, make_additional_broker,
+        replica_properties,
     };
     pub use crate::node::{
         ConnectOptions, Contents, FIRST_USERS, SHARE_STATE_TOPIC, SourceCluster, Survivor,

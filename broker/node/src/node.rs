@@ -139,7 +139,7 @@ pub struct Node {
     status: Watch<BrokerStatus>,
     stopping: Arc<watch::Sender<bool>>,
     /// Dropping it ends the sessions of clients in this process, and the tasks that watch it.
-    life: watch::Sender<()>,
+    node_alive: watch::Sender<()>,
     membership: mesh::Membership,
     /// The tasks that report problems and look for nodes that have moved.
     monitors: Vec<TaskGuard<()>>,

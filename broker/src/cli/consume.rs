@@ -13,7 +13,7 @@ use odeon_kernel::{Clock, SystemClock};
 use odeon_model::TopicPartition;
 
 use super::format::{FORMAT_HELP, Format, write_json};
-use super::offset_spec::{PLACE_HELP, Place};
+use super::offset_spec::{POSITION_HELP, Position};
 use super::output::{self, Output};
 use super::schema::records::{DecodeArgs, Decoder};
 use super::signal::Interrupts;
@@ -35,7 +35,7 @@ pub(super) struct ConsumeArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, help = from_help())]
-    from: Option<Place>,
+    from: Option<Position>,
     /// Read as a member of this consumer group. Members divide the partitions among themselves and resume from
     /// the group's committed offsets.
     #[arg(long, short = 'g', value_name = "GROUP")]
@@ -91,7 +91,7 @@ impl ConsumeArgs {
 
 fn from_help() -> String {
     format!(
-        "Where to start: {PLACE_HELP} [default: end]. With --group, only `beginning` and \
+        "Where to start: {POSITION_HELP} [default: end]. With --group, only `beginning` and \
              `end` are allowed, and apply to partitions without a committed offset"
     )
 }
@@ -212,7 +212,7 @@ impl Reader {
             let first = records.first();
             self.unprinted = first.map(|first| (first.partition.clone(), first.offset));
             if records.is_empty() {
-                self.out.look();
+                self.out.detect_closed();
                 // Once the consumer has joined, it waits out any outage.
                 if self.consumer.metrics().rebalances == 0 {
                     self.consumer.coordinator_error().map_or(Ok(()), Err)?;
@@ -305,8 +305,8 @@ impl Reader {
 
 fn reset(args: &ConsumeArgs) -> Result<OffsetReset, Failure> {
     match (args.from, &args.group) {
-        (Some(Place::Beginning), _) => Ok(OffsetReset::Earliest),
-        (None | Some(Place::End), _) => Ok(OffsetReset::Latest),
+        (Some(Position::Beginning), _) => Ok(OffsetReset::Earliest),
+        (None | Some(Position::End), _) => Ok(OffsetReset::Latest),
         (Some(_), None) => Ok(OffsetReset::Earliest),
         (Some(_), Some(_)) => Err(Failure::usage(
             "with --group, --from must be `beginning` or `end`; it applies only to partitions \
@@ -321,7 +321,7 @@ async fn starts(
     args: &ConsumeArgs,
     client: &Client,
 ) -> Result<Vec<(TopicPartition, Start)>, Failure> {
-    let from = args.from.unwrap_or(Place::End);
+    let from = args.from.unwrap_or(Position::End);
     let mut partitions = Vec::new();
     for name in &args.topics {
         let topic = client.topic(name, false).await?;

@@ -10,7 +10,7 @@ use odeon_client::{Admin, GroupStatus, Isolation, OffsetSpec, OffsetTarget};
 use odeon_model::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
-use super::offset_spec::{PLACE_HELP, Place};
+use super::offset_spec::{POSITION_HELP, Position};
 use super::printable::printable;
 use super::selection::{self, PARTITIONS};
 use super::units::parse_duration;
@@ -74,7 +74,7 @@ pub(super) struct ResetArgs {
     #[arg(long = "topic", short = 't', value_name = PARTITIONS)]
     topics: Vec<String>,
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, group = "target", help = to_help())]
-    to: Option<Place>,
+    to: Option<Position>,
     /// Reset to the first record that is at most this old, such as 30m or 2d.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, group = "target")]
     by_duration: Option<Duration>,
@@ -93,7 +93,7 @@ pub(super) struct ResetArgs {
 }
 
 fn to_help() -> String {
-    format!("The new offset: {PLACE_HELP}")
+    format!("The new offset: {POSITION_HELP}")
 }
 
 pub(super) async fn run(command: GroupCommand) -> Result<(), Failure> {

@@ -23,12 +23,12 @@ const CLIENT: &str = "warn";
 
 /// Starts logging for this process.
 pub(super) fn start(is_node: bool) -> Result<(), Failure> {
-    let wanted = std::env::var("RUST_LOG").ok().filter(|text| !text.trim().is_empty());
+    let directives = std::env::var("RUST_LOG").ok().filter(|text| !text.trim().is_empty());
     let default = if is_node { NODE } else { CLIENT };
-    let wanted = wanted.as_deref().unwrap_or(default);
+    let directives = directives.as_deref().unwrap_or(default);
     let invalid = |error| Failure::usage(format!("RUST_LOG is not valid: {error}"));
-    EnvFilter::try_new(wanted).map_err(invalid)?;
-    let levels = Levels::new(wanted);
+    EnvFilter::try_new(directives).map_err(invalid)?;
+    let levels = Levels::new(directives);
     let filter = EnvFilter::try_new(levels.directives()).map_err(invalid)?;
     let subscriber = tracing_subscriber::fmt()
         .fmt_fields(PrintableFields)

@@ -9,7 +9,7 @@ use super::units::parse_duration;
 
 /// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Position {
     /// The first record.
     Beginning,
     /// After the last record.
@@ -25,12 +25,12 @@ pub(super) enum Place {
 }
 
 /// The forms of a position, for `--help`.
-pub(super) const PLACE_HELP: &str = "`beginning`, `end`, an offset, \
+pub(super) const POSITION_HELP: &str = "`beginning`, `end`, an offset, \
      `-N` for N offsets before the end, a duration such as `-2h` for that long ago, \
      `@MS` for a Unix time in \
      milliseconds, or a time such as 2026-11-22T09:30:00Z";
 
-impl Place {
+impl Position {
     /// Returns the offset query for this position, or `None` if the position must be calculated.
     pub(super) fn spec(self) -> Option<OffsetSpec> {
         match self {
@@ -53,7 +53,7 @@ impl Place {
     }
 }
 
-impl std::str::FromStr for Place {
+impl std::str::FromStr for Position {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -80,7 +80,7 @@ impl std::str::FromStr for Place {
 }
 
 fn wrong(text: &str) -> String {
-    format!("invalid position '{text}'; expected {PLACE_HELP}")
+    format!("invalid position '{text}'; expected {POSITION_HELP}")
 }
 
 /// Reads `YYYY-MM-DD[Thh:mm[:ss[.fff]][Z|+hh:mm]]`, without a zone as UTC, to ms since 1970.
@@ -141,22 +141,22 @@ mod tests {
 
     #[test]
     fn every_form_of_a_position_is_parsed() {
-        for (text, place) in [
-            ("beginning", Place::Beginning),
-            ("end", Place::End),
-            ("0", Place::Offset(0)),
-            ("42", Place::Offset(42)),
-            ("-5", Place::BeforeEnd(5)),
-            ("-1h30m", Place::Ago(Duration::from_secs(5400))),
-            ("@1700000000000", Place::Time(1_700_000_000_000)),
-            ("1970-01-01", Place::Time(0)),
-            ("1970-01-01T00:00:01Z", Place::Time(1_000)),
-            ("2000-03-01T00:00Z", Place::Time(951_868_800_000)),
-            ("2024-02-29T12:30:45.5Z", Place::Time(1_709_209_845_500)),
-            ("2026-11-22T10:00:00+01:30", Place::Time(1_795_336_200_000)),
-            ("2026-11-22 08:30", Place::Time(1_795_336_200_000)),
+        for (text, position) in [
+            ("beginning", Position::Beginning),
+            ("end", Position::End),
+            ("0", Position::Offset(0)),
+            ("42", Position::Offset(42)),
+            ("-5", Position::BeforeEnd(5)),
+            ("-1h30m", Position::Ago(Duration::from_secs(5400))),
+            ("@1700000000000", Position::Time(1_700_000_000_000)),
+            ("1970-01-01", Position::Time(0)),
+            ("1970-01-01T00:00:01Z", Position::Time(1_000)),
+            ("2000-03-01T00:00Z", Position::Time(951_868_800_000)),
+            ("2024-02-29T12:30:45.5Z", Position::Time(1_709_209_845_500)),
+            ("2026-11-22T10:00:00+01:30", Position::Time(1_795_336_200_000)),
+            ("2026-11-22 08:30", Position::Time(1_795_336_200_000)),
         ] {
-            assert_eq!(text.parse::<Place>().unwrap(), place, "{text}");
+            assert_eq!(text.parse::<Position>().unwrap(), position, "{text}");
         }
     }
 
@@ -179,7 +179,7 @@ mod tests {
             "2026-11-22T10:00+",
             "-9223372036854775808",
         ] {
-            assert!(text.parse::<Place>().is_err(), "{text}");
+            assert!(text.parse::<Position>().is_err(), "{text}");
         }
     }
 }

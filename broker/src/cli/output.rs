@@ -44,7 +44,7 @@ impl Output {
     }
 
     /// Detects a closed pipe without writing to it.
-    pub(super) fn look(&mut self) {
+    pub(super) fn detect_closed(&mut self) {
         self.closed |= !has_reader(&io::stdout());
     }
 

@@ -193,13 +193,13 @@ impl Run {
             () = producer.flush() => {}
             _ = interrupts.next() => return Err(Failure::interrupted()),
         }
-        let settled = self.settle(true).await;
+        let settled = self.collect_acks(true).await;
         self.bar.finish_and_clear();
         settled.map(|()| cut_short)
     }
 
     /// Collects acknowledgements. Waits while too much is in flight, or with `all` until nothing is.
-    async fn settle(&mut self, all: bool) -> Result<(), Failure> {
+    async fn collect_acks(&mut self, all: bool) -> Result<(), Failure> {
         while let Some((line, first)) = self.pending.front_mut() {
             let line = *line;
             let outcome = match first.now() {
@@ -292,10 +292,10 @@ async fn pump(
             }
             run.bytes += bytes;
             if run.is_sync {
-                run.settle(true).await?;
+                run.collect_acks(true).await?;
             }
         }
-        run.settle(false).await?;
+        run.collect_acks(false).await?;
         if burst.is_last {
             return Ok(None);
         }

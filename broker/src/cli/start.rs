@@ -19,7 +19,7 @@ use super::topic::parse_pair;
 use super::{Failure, output};
 use crate::internal::connect::Rest;
 use crate::internal::{
-    ConnectOptions, MEMORY_BYTES, is_every_interface, registry, set_over, tiering,
+    ConnectOptions, MEMORY_BYTES, apply_overrides, is_every_interface, registry, tiering,
 };
 use crate::{
     MeshSource, Node, NodeError, NodeOptions, cluster_properties, default_properties,

@@ -72,7 +72,7 @@ fn mutated_sizes_and_positions_are_rejected_or_in_range() {
         if let Ok(bytes) = units::parse_bytes(&text) {
             assert!((1..=10_u64.pow(15)).contains(&bytes), "{text}");
         }
-        if let Ok(offset_spec::Place::Ago(_)) = text.parse() {
+        if let Ok(offset_spec::Position::Ago(_)) = text.parse() {
             assert!(text.starts_with('-'), "{text}");
         }
     }

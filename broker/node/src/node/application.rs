@@ -104,15 +104,15 @@ pub(super) struct Application {
 }
 
 impl Application {
-    /// Starts to serve other nodes' requests. `life` ends with the node.
+    /// Starts to serve other nodes' requests. `node_alive` ends with the node.
     pub(super) fn new(
         actors: &[Definition],
         gateway: &Arc<GatewayState>,
-        life: &watch::Receiver<()>,
+        node_alive: &watch::Receiver<()>,
     ) -> Self {
         let router = Router::new(gateway);
         let entries = actors.iter().map(|actor| {
-            let entry = Entry::new(actor.clone(), router.clone(), life.clone());
+            let entry = Entry::new(actor.clone(), router.clone(), node_alive.clone());
             (actor.name.clone(), Arc::new(entry))
         });
         let entries = Arc::new(entries.collect());

@@ -17,8 +17,8 @@ use super::mesh::names_other_nodes;
 use super::{ConnectOptions, MeshSource, Node, NodeError, NodeOptions};
 use crate::connect::Rest;
 use crate::defaults::{
-    MEMORY_BYTES, cluster_properties, default_properties, ephemeral_properties,
-    make_additional_broker, replica_properties, set_over,
+    MEMORY_BYTES, apply_overrides, cluster_properties, default_properties, ephemeral_properties,
+    make_additional_broker, replica_properties,
 };
 
 /// The address of an embedded node unless `listeners` is set.
@@ -371,7 +371,7 @@ impl NodeBuilder {
             }
         };
         all.extend(properties);
-        set_over(&mut all, self.properties.clone());
+        apply_overrides(&mut all, self.properties.clone());
         let (mut config, _) = crate::resolve_config(&all)?;
         if self.member.is_none() && !is_in_process && names_other_nodes(&config) {
             // As with a configuration file, Kafka's defaults apply instead of a standalone node's single replicas.

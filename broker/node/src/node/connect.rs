@@ -108,13 +108,13 @@ pub(super) struct NodeWorker {
 }
 
 impl NodeWorker {
-    /// `life` ends with the node.
+    /// `node_alive` ends with the node.
     pub(super) fn new(
         prepared: Prepared,
         gateway: &Arc<GatewayState>,
-        life: watch::Receiver<()>,
+        node_alive: watch::Receiver<()>,
     ) -> Self {
-        offsets_acl::maintain(gateway, &prepared.config, life.clone());
+        offsets_acl::maintain(gateway, &prepared.config, node_alive.clone());
         let node = &gateway.node;
         let address = prepared.rest.as_ref().map(Listening::address);
         let replicas = node.broker_number("offsets.topic.replication.factor");
@@ -127,7 +127,7 @@ impl NodeWorker {
             client: prepared.client,
             stores: security::stores(&node.config),
             authorization: NodeAuthorization::of(gateway),
-            life,
+            node_alive,
             runtime: Handle::current(),
         };
         Self {
@@ -190,7 +190,7 @@ struct NodeHost {
     client: ClientConfig,
     stores: ReloadingStores,
     authorization: Option<Arc<dyn Authorization>>,
-    life: watch::Receiver<()>,
+    node_alive: watch::Receiver<()>,
     runtime: Handle,
 }
 
@@ -216,12 +216,12 @@ impl Host for NodeHost {
         match self.gateway.upgrade() {
             Some(gateway) => {
                 let principal = acls::worker_principal(&gateway.node.config);
-                let (life, runtime) = (self.life.clone(), self.runtime.clone());
+                let (node_alive, runtime) = (self.node_alive.clone(), self.runtime.clone());
                 let listener = security::listener(&gateway.node.config);
                 self.stores.apply(ClientConfig {
                     tls: self.client.tls.clone(),
                     sasl: self.client.sasl.clone(),
-                    ..local::client_config(&gateway, listener, principal, life, runtime)
+                    ..local::client_config(&gateway, listener, principal, node_alive, runtime)
                 })
             }
             None => ClientConfig::new(Vec::new()),

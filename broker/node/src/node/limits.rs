@@ -15,11 +15,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The time after which a warning is repeated.
 const REMINDER: Duration = Duration::from_secs(600);
 
-/// Starts the task, which ends with `life`.
+/// Starts the task, which ends with `node_alive`.
 pub(super) fn monitor(
     gateway: &Arc<GatewayState>,
     worker: Option<Worker>,
-    mut life: watch::Receiver<()>,
+    mut node_alive: watch::Receiver<()>,
 ) {
     let node = gateway.node.clone();
     let registry = gateway.registry.clone();
@@ -51,7 +51,7 @@ pub(super) fn monitor(
     odeon_kernel::spawn(async move {
         tokio::select! {
             biased;
-            _ = life.changed() => {}
+            _ = node_alive.changed() => {}
             () = monitor => {}
         }
     });

@@ -77,17 +77,23 @@ impl Node {
     /// this node unless `odeon.acl.local.principal` is set. The client stops working when the node stops.
     pub fn client_config(&self) -> ClientConfig {
         let principal = super::acls::local_principal(&self.handle.config);
-        client_config(&self.gateway, None, principal, self.life.subscribe(), Handle::current())
+        client_config(
+            &self.gateway,
+            None,
+            principal,
+            self.node_alive.subscribe(),
+            Handle::current(),
+        )
     }
 }
 
-/// The settings of a client in the node's process. Its requests run on `runtime` until `life` ends. It is a
+/// The settings of a client in the node's process. Its requests run on `runtime` until `node_alive` ends. It is a
 /// client of `listener`, by default of the first client listener.
 pub(super) fn client_config(
     gateway: &Arc<GatewayState>,
     listener: Option<&Listener>,
     principal: &str,
-    life: watch::Receiver<()>,
+    node_alive: watch::Receiver<()>,
     runtime: Handle,
 ) -> ClientConfig {
     let listener = listener.or_else(|| open::client_listeners(&gateway.node.config).next());
@@ -96,7 +102,7 @@ pub(super) fn client_config(
             gateway: Arc::downgrade(gateway),
             listener: listener.cloned(),
             principal: principal.to_owned(),
-            life,
+            node_alive,
             runtime,
         })),
         ..ClientConfig::new(address(&gateway.node, listener).into_iter().collect())
@@ -128,14 +134,15 @@ struct LocalPath {
     gateway: Weak<GatewayState>,
     listener: Option<Listener>,
     principal: String,
-    life: watch::Receiver<()>,
+    node_alive: watch::Receiver<()>,
     runtime: Handle,
 }
 
 impl Transport for LocalPath {
     fn open(&self, to: &HostPort, client_id: &Arc<str>) -> Option<Box<dyn Session>> {
         let (gateway, listener) = (self.gateway.upgrade()?, self.listener.as_ref());
-        if self.life.has_changed().is_err() || address(&gateway.node, listener).as_ref() != Some(to)
+        if self.node_alive.has_changed().is_err()
+            || address(&gateway.node, listener).as_ref() != Some(to)
         {
             return None;
         }
@@ -143,12 +150,12 @@ impl Transport for LocalPath {
         let peer = Peer { principal: self.principal.clone(), ..peer(listener, HOST) };
         let limits = tree::connection_limits(config);
         let (requests, queue) = mpsc::channel(QUEUE);
-        let mut life = self.life.clone();
+        let mut node_alive = self.node_alive.clone();
         let _on_its_runtime = self.runtime.enter();
         odeon_kernel::spawn(async move {
             tokio::select! {
                 biased;
-                _ = life.changed() => {}
+                _ = node_alive.changed() => {}
                 () = serve_local(queue, gateway, peer, limits) => {}
             }
         });

@@ -24,7 +24,7 @@ use super::{MeshSource, NodeError};
 /// The most log files that are kept open. Each takes over a kilobyte of kernel memory.
 const OPEN_FILES: usize = 100_000;
 
-/// About what a disk writes in a tenth of a second. The start should not wait for a larger sync before it serves.
+/// A log with this much to recover is served before its sync, which takes a disk about a tenth of a second.
 const SYNC_LATER_BYTES: u64 = 32 << 20;
 
 /// Simulations write little, and their journals must fill up too.
@@ -158,7 +158,11 @@ pub(super) async fn quorum_on(
 }
 
 /// Fails if a standalone node's metadata log names other voters, which it could never reach.
-pub(super) fn check_lone(mesh: &MeshSource, quorum: &Quorum, own: i32) -> Result<(), NodeError> {
+pub(super) fn check_standalone(
+    mesh: &MeshSource,
+    quorum: &Quorum,
+    own: i32,
+) -> Result<(), NodeError> {
     let voters = quorum.status().voters.into_iter();
     let voters = voters.map(|voter| voter.node_id);
     let others: Vec<_> = voters.filter(|one| *one != own).collect();

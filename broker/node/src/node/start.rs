@@ -209,7 +209,7 @@ impl Start {
             observer: self.authorization.observer(node_id, self.incarnation_id),
         };
         let opened = open::quorum_on(&self.system.handle, parts).await?;
-        open::check_lone(&self.source, &opened.quorum, node_id)?;
+        open::check_standalone(&self.source, &opened.quorum, node_id)?;
         if let Some(cluster) = &joined.cluster {
             cluster.set_cluster_id(&opened.cluster_id);
         }
@@ -225,28 +225,28 @@ impl Start {
     ) -> Result<Node, NodeError> {
         let health = tree.health.clone();
         let cluster = tree.cluster.clone();
-        let life = watch::Sender::new(());
-        let grown = tree::start_tree(tree, connect, life.subscribe()).await?;
+        let node_alive = watch::Sender::new(());
+        let running = tree::start_tree(tree, connect, node_alive.subscribe()).await?;
         if let Some(console) = self.console {
             console.stop().await;
         }
         let Seams { disk, rng, .. } = self.seams;
         let system = &self.system.handle;
-        let monitors = monitors(&self.source, cluster, health.clone(), &grown, &disk, system);
+        let monitors = monitors(&self.source, cluster, health.clone(), &running, &disk, system);
         let mut node = Node {
-            handle: grown.handle,
-            gateway: grown.gateway,
-            metrics: grown.metrics,
-            application: grown.application,
-            root: grown.root,
-            listeners: grown.listeners,
-            console: grown.console,
+            handle: running.handle,
+            gateway: running.gateway,
+            metrics: running.metrics,
+            application: running.application,
+            root: running.root,
+            listeners: running.listeners,
+            console: running.console,
             data_dirs: self.config.log_dirs.iter().map(PathBuf::from).collect(),
-            status: grown.status,
-            stopping: grown.stopping,
-            connect: grown.connect,
-            registry: grown.registry,
-            life,
+            status: running.status,
+            stopping: running.stopping,
+            connect: running.connect,
+            registry: running.registry,
+            node_alive,
             membership,
             monitors,
             disk,

@@ -36,9 +36,9 @@ impl Node {
     pub async fn abandon(self) -> usize {
         self.stop_connect().await;
         self.application.stop().await;
-        let Self { handle, root, status, life, membership, monitors, system, .. } = self;
+        let Self { handle, root, status, node_alive, membership, monitors, system, .. } = self;
         drop(monitors);
-        drop(life);
+        drop(node_alive);
         let exit = root.shutdown().await;
         tracing::debug!(?exit, "supervision tree stopped");
         let logs = handle.logs.clone();

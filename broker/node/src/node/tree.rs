@@ -105,7 +105,7 @@ pub(super) struct RunningTree {
 pub(super) async fn start_tree(
     parts: TreeArguments,
     connect: Option<Prepared>,
-    life: watch::Receiver<()>,
+    node_alive: watch::Receiver<()>,
 ) -> Result<RunningTree, NodeError> {
     let clock = &parts.clock;
     let new_handle = || SupervisorHandle::new(clock.clone());
@@ -113,7 +113,7 @@ pub(super) async fn start_tree(
     let handle = node_handle(&parts, &coordinators);
     odeon_actors::balancer::serve(&handle);
     let gateway = Arc::new(gateway_state(&parts, handle.clone()));
-    acls::load_after_catching_up(&gateway, life.clone());
+    acls::load_after_catching_up(&gateway, node_alive.clone());
     let properties = &parts.config.properties;
     let quotas = ReplicationQuotas::new(parts.config.node_id, &parts.image, properties, clock);
     let options = |name: &str| handle.supervisor_options(name);
@@ -125,9 +125,9 @@ pub(super) async fn start_tree(
     let ground = ground(&parts, &quotas, ground_options, &new_handle());
     // The console is a descendant of the root and needs its handle, so the handle is created before the root starts.
     let (root_handle, edge_handle) = (new_handle(), new_handle());
-    let application = Application::new(&parts.actors, &gateway, &life);
-    let connect = connect.map(|prepared| NodeWorker::new(prepared, &gateway, life.clone()));
-    super::limits::monitor(&gateway, connect.as_ref().map(|one| one.worker.clone()), life);
+    let application = Application::new(&parts.actors, &gateway, &node_alive);
+    let connect = connect.map(|prepared| NodeWorker::new(prepared, &gateway, node_alive.clone()));
+    super::limits::monitor(&gateway, connect.as_ref().map(|one| one.worker.clone()), node_alive);
     let metrics =
         super::metrics::start(&gateway, connect.as_ref(), &edge_handle, &parts.health, &watch);
     let registry = NodeRegistry::new(&gateway);

@@ -82,7 +82,7 @@ impl Reader {
             if !has_joined {
                 self.consumer.coordinator_error().map_or(Ok(()), Err)?;
             }
-            self.out.look();
+            self.out.detect_closed();
             for mut acquired in records {
                 let size = acquired.record.value.as_ref().map_or(0, |value| value.len() as u64);
                 if !self.decoder.decode(&mut acquired.record).await? {

@@ -202,7 +202,7 @@ impl Reader {
                     output::note("No record arrived within --timeout-ms.");
                     return self.check_reachable(args).await;
                 }
-                out.look();
+                out.detect_closed();
                 continue;
             };
             if args.include.is_some() && first.partition.is_internal() {

@@ -54,27 +54,27 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
             Err(problem) => unsupported.push(problem),
         }
     }
-    let mut wanted = environment.settings.clone();
+    let mut overrides = environment.settings.clone();
     let names_quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
         .iter()
-        .any(|key| wanted.contains_key(*key));
-    let mut properties = base_properties(args, &address, names_quorum, &mut wanted)?;
-    apply_options(args, listen.as_ref(), names_quorum, &mut properties, &mut wanted)?;
+        .any(|key| overrides.contains_key(*key));
+    let mut properties = base_properties(args, &address, names_quorum, &mut overrides)?;
+    apply_options(args, listen.as_ref(), names_quorum, &mut properties, &mut overrides)?;
     let set: ConfigMap = args.set.iter().cloned().collect();
     if set.contains_key("log.dir") {
-        wanted.remove("log.dirs");
+        overrides.remove("log.dirs");
     }
-    wanted.extend(set.clone());
+    overrides.extend(set.clone());
     let volumes = is_image.then(Volumes::of_process).transpose()?;
     if let Some(volumes) = &volumes
         && has_defaults
-        && !wanted.contains_key("log.dirs")
-        && !wanted.contains_key("log.dir")
+        && !overrides.contains_key("log.dirs")
+        && !overrides.contains_key("log.dir")
     {
         let dir = volumes.choose(args.is_offline)?;
-        wanted.insert("log.dirs".to_owned(), dir.display().to_string());
+        overrides.insert("log.dirs".to_owned(), dir.display().to_string());
     }
-    set_over(&mut properties, wanted);
+    apply_overrides(&mut properties, overrides);
     read_piped_secret(&mut properties)?;
     add_first_users(&mut properties, &args.add_scram)?;
     environment.report(&properties);
@@ -124,22 +124,22 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
     })
 }
 
-/// Returns the file's properties or the defaults. Removes the keys that `--cluster` or `--join` decide from `wanted`.
+/// Returns the file's properties or the defaults. Drops the overrides of keys that `--cluster` or `--join` decide.
 fn base_properties(
     args: &StartArgs,
     address: &HostPort,
     names_quorum: bool,
-    wanted: &mut ConfigMap,
+    overrides: &mut ConfigMap,
 ) -> Result<ConfigMap, Failure> {
     let data = args.data.as_deref().unwrap_or(DEFAULT_DATA);
     Ok(match &args.config {
         Some(file) => read(file)?,
         None if let (Some(nodes), Some(node)) = (&args.cluster, args.node) => {
-            wanted.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
-            one_of_many(nodes, node, args.data.as_deref())?
+            overrides.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
+            cluster_node(nodes, node, args.data.as_deref())?
         }
         None if let (Some(nodes), Some(node)) = (&args.join, args.node) => {
-            wanted.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
+            overrides.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
             additional_broker(nodes, node, address, args.data.as_deref())?
         }
         // The variables are a whole configuration. A standalone node's single replicas would not suit a cluster.
@@ -149,39 +149,39 @@ fn base_properties(
     })
 }
 
-/// Adds the directories and listeners of the options to `wanted`, and removes the settings that contradict them.
+/// Adds the directories and listeners of the options to `overrides`, and removes the settings that contradict them.
 fn apply_options(
     args: &StartArgs,
     listen: Option<&HostPort>,
     names_quorum: bool,
     properties: &mut ConfigMap,
-    wanted: &mut ConfigMap,
+    overrides: &mut ConfigMap,
 ) -> Result<(), Failure> {
     if args.config.is_some() && properties.contains_key("log.dirs") {
         // As in Kafka, log.dirs takes precedence, so the variable must not move the file's data.
-        wanted.remove("log.dir");
+        overrides.remove("log.dir");
     }
     if let Some(data) = &args.data {
         properties.remove("log.dir");
-        wanted.remove("log.dir");
-        wanted.insert("log.dirs".to_owned(), data.clone());
+        overrides.remove("log.dir");
+        overrides.insert("log.dirs".to_owned(), data.clone());
     }
     if let Some(listen) = listen {
-        if args.config.is_some() || names_quorum || wanted.contains_key("listeners") {
+        if args.config.is_some() || names_quorum || overrides.contains_key("listeners") {
             let mut moved = properties.clone();
-            moved.extend(wanted.clone());
+            moved.extend(overrides.clone());
             listen_at(&mut moved, listen)?;
-            wanted.extend(moved.remove_entry("listeners"));
+            overrides.extend(moved.remove_entry("listeners"));
             properties.remove("advertised.listeners");
         }
     } else if args.cluster.is_none()
         && (args.config.is_none() || !properties.contains_key("listeners"))
     {
-        derive_listeners(wanted, args.container);
+        derive_listeners(overrides, args.container);
     }
     if let Some(dir) = &args.tiered_storage {
-        wanted.insert(tiering::ENABLE.to_owned(), "true".to_owned());
-        wanted.insert(tiering::ROOT.to_owned(), dir.clone());
+        overrides.insert(tiering::ENABLE.to_owned(), "true".to_owned());
+        overrides.insert(tiering::ROOT.to_owned(), dir.clone());
     }
     Ok(())
 }
@@ -206,17 +206,17 @@ fn reject_if_new(config: &BrokerConfig, unsupported: &[String]) -> Result<(), Fa
 }
 
 /// As in Kafka's image, a broker without `listeners` listens on every interface at the advertised ports.
-fn derive_listeners(wanted: &mut ConfigMap, is_container: bool) {
+fn derive_listeners(overrides: &mut ConfigMap, is_container: bool) {
     let is_set =
-        |wanted: &ConfigMap, key| wanted.get(key).is_some_and(|text| !text.trim().is_empty());
+        |overrides: &ConfigMap, key| overrides.get(key).is_some_and(|text| !text.trim().is_empty());
     let key = "advertised.listeners";
-    if is_set(wanted, "listeners") {
+    if is_set(overrides, "listeners") {
         return;
     }
-    if is_container && !is_set(wanted, key) {
-        wanted.insert(key.to_owned(), format!("PLAINTEXT://{DEFAULT_LISTEN}"));
+    if is_container && !is_set(overrides, key) {
+        overrides.insert(key.to_owned(), format!("PLAINTEXT://{DEFAULT_LISTEN}"));
     }
-    let advertised = wanted.get(key).into_iter().flat_map(|text| text.split(','));
+    let advertised = overrides.get(key).into_iter().flat_map(|text| text.split(','));
     let listeners: Vec<_> = advertised
         .filter_map(|entry| {
             let (name, address) = entry.trim().split_once("://")?;
@@ -224,7 +224,7 @@ fn derive_listeners(wanted: &mut ConfigMap, is_container: bool) {
         })
         .collect();
     if !listeners.is_empty() {
-        wanted.insert("listeners".to_owned(), listeners.join(","));
+        overrides.insert("listeners".to_owned(), listeners.join(","));
     }
 }
 
@@ -260,7 +260,7 @@ fn add_first_users(properties: &mut ConfigMap, arguments: &[String]) -> Result<(
 }
 
 /// The settings of a node of `--cluster`.
-fn one_of_many(nodes: &str, node: u32, data: Option<&str>) -> Result<ConfigMap, Failure> {
+fn cluster_node(nodes: &str, node: u32, data: Option<&str>) -> Result<ConfigMap, Failure> {
     let nodes = parse_addresses(nodes)?;
     super::ports::check(&nodes)?;
     let data = data.map_or_else(|| format!("{DEFAULT_DATA}-{node}"), str::to_owned);
@@ -288,7 +288,7 @@ fn additional_broker(
         return Err(failure.hint("The nodes of the list itself start with --cluster."));
     }
     let default_data = format!("{DEFAULT_DATA}-{node}");
-    let mut properties = one_of_many(nodes, 1, Some(data.unwrap_or(&default_data)))?;
+    let mut properties = cluster_node(nodes, 1, Some(data.unwrap_or(&default_data)))?;
     crate::internal::make_additional_broker(&mut properties, node, listen);
     Ok(properties)
 }

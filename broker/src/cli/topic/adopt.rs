@@ -205,7 +205,7 @@ async fn adopt_all(
                 results.push(to_json(&name, &adopted, &settings, bytes))
             }
             Ok((adopted, settings)) => print(args, &name, &adopted, &settings, bytes)?,
-            Err(error) => refused(&name, error).supersede(&mut failure),
+            Err(error) => adoption_failure(&name, error).supersede(&mut failure),
         }
     }
     if with_default_retention > 0 {
@@ -305,7 +305,7 @@ fn print(
     Ok(())
 }
 
-fn refused(name: &str, error: AdoptError) -> Failure {
+fn adoption_failure(name: &str, error: AdoptError) -> Failure {
     match error {
         AdoptError::Log(error) => {
             let failure = failed(error);

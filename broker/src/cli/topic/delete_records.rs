@@ -4,7 +4,7 @@ use clap::Args;
 use odeon_client::OffsetTarget;
 use serde_json::json;
 
-use crate::cli::offset_spec::{PLACE_HELP, Place};
+use crate::cli::offset_spec::{POSITION_HELP, Position};
 use crate::cli::selection::{self, PARTITIONS};
 use crate::cli::{ClusterArgs, Failure, output};
 
@@ -21,8 +21,8 @@ pub(in crate::cli) struct DeleteRecordsArgs {
     #[arg(required = true, value_name = PARTITIONS)]
     partitions: Vec<String>,
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
-    #[arg(help = format!("The first record to keep: {PLACE_HELP}"))]
-    before: Place,
+    #[arg(help = format!("The first record to keep: {POSITION_HELP}"))]
+    before: Position,
     /// Delete the records instead of only showing the new start offsets.
     #[arg(long)]
     execute: bool,
@@ -39,7 +39,7 @@ pub(super) async fn run(args: DeleteRecordsArgs) -> Result<(), Failure> {
     let old = admin.resolve_offsets(&partitions, OffsetTarget::Earliest).await?;
     let mut new = admin.resolve_offsets(&partitions, args.before.target()).await?;
     // A mistyped offset must not empty a partition.
-    if let Place::Offset(offset) = args.before
+    if let Position::Offset(offset) = args.before
         && let Some((partition, end)) = new.iter().find(|(_, found)| **found < offset)
     {
         let message = format!("offset {offset} is beyond the end of {partition}, which is {end}");

@@ -51,11 +51,15 @@ pub(super) struct Entry {
     /// Threads of earlier instances that may still be running.
     threads: Mutex<Vec<Isolated>>,
     router: Router,
-    life: watch::Receiver<()>,
+    node_alive: watch::Receiver<()>,
 }
 
 impl Entry {
-    pub(super) fn new(definition: Definition, router: Router, life: watch::Receiver<()>) -> Self {
+    pub(super) fn new(
+        definition: Definition,
+        router: Router,
+        node_alive: watch::Receiver<()>,
+    ) -> Self {
         Self {
             definition,
             inbox: Mutex::default(),
@@ -64,7 +68,7 @@ impl Entry {
             topic_id: OnceLock::new(),
             threads: Mutex::default(),
             router,
-            life,
+            node_alive,
         }
     }
 
@@ -202,9 +206,9 @@ impl Host {
 
     /// The node handles this client's requests on the host's runtime, wherever the client itself runs.
     pub(super) fn client_config(&self) -> Result<ClientConfig, ActorProcessingErr> {
-        let (gateway, life) = (self.entry.router.gateway()?, self.entry.life.clone());
+        let (gateway, node_alive) = (self.entry.router.gateway()?, self.entry.node_alive.clone());
         let principal = acls::local_principal(&self.node.config);
-        let local = local::client_config(&gateway, None, principal, life, Handle::current());
+        let local = local::client_config(&gateway, None, principal, node_alive, Handle::current());
         Ok(match self.entry.definition.credentials.clone() {
             Some((config, stores)) => stores.apply(ClientConfig {
                 bootstrap: local.bootstrap,

@@ -30,11 +30,11 @@ struct Guard {
     offsets_topic: String,
 }
 
-/// Keeps the offsets topic closed until `life` ends.
+/// Keeps the offsets topic closed until `node_alive` ends.
 pub(super) fn maintain(
     gateway: &GatewayState,
     config: &WorkerConfig,
-    mut life: watch::Receiver<()>,
+    mut node_alive: watch::Receiver<()>,
 ) {
     let Some(acls) = (gateway.acls.clone()).filter(|acls| acls.policy().allow_if_no_acl) else {
         return;
@@ -49,7 +49,7 @@ pub(super) fn maintain(
     odeon_kernel::spawn(async move {
         tokio::select! {
             biased;
-            _ = life.changed() => {}
+            _ = node_alive.changed() => {}
             () = guard.run() => {}
         }
     });

@@ -99,10 +99,10 @@ impl Authorization {
 
 /// A node that is only a controller does not register, and a broker's registration can be late. So ACLs and users also
 /// count as loaded once the node has applied everything that the active controller had committed. The task ends with
-/// `life`.
+/// `node_alive`.
 pub(in crate::node) fn load_after_catching_up(
     gateway: &Arc<GatewayState>,
-    mut life: watch::Receiver<()>,
+    mut node_alive: watch::Receiver<()>,
 ) {
     let lacks_acls = gateway.acls.is_some() && !gateway.node.config.roles.broker;
     if !lacks_acls && !gateway.logins.uses_sasl() {
@@ -112,7 +112,7 @@ pub(in crate::node) fn load_after_catching_up(
     odeon_kernel::spawn(async move {
         tokio::select! {
             biased;
-            _ = life.changed() => {}
+            _ = node_alive.changed() => {}
             Some(()) = catch_up(&node) => if let Some(gateway) = gateway.upgrade() {
                 gateway.acls.iter().for_each(|acls| acls.set_loaded());
                 gateway.logins.set_caught_up();
