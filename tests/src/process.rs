@@ -19,7 +19,7 @@ mod network;
 mod volume;
 
 pub use binaries::{binary, example, target_dir};
-pub use cluster::{ClusterProcess, Surroundings};
+pub use cluster::{ClusterProcess, Infrastructure};
 pub use network::{CLIENTS, Network};
 pub use odeon_launcher::{Process, READY_LIMIT, free_port_pairs, send_signal};
 use volume::Mount;
@@ -69,7 +69,7 @@ impl Machine {
 ///
 /// # Panics
 /// It cannot be started, or succeeds without JSON.
-pub fn says(bootstrap: &str, command: &[&str]) -> Result<serde_json::Value, String> {
+pub fn run_json(bootstrap: &str, command: &[&str]) -> Result<serde_json::Value, String> {
     let mut process = Command::new("timeout");
     process.arg("120").arg(binary()).args(command);
     process.args(["--json", "-b", bootstrap]);
@@ -250,7 +250,7 @@ impl NodeProcess {
     ///
     /// # Panics
     /// It starts.
-    pub fn rival(&self, same_ports: bool, settings: &[(&str, &str)]) -> Output {
+    pub fn start_rejected(&self, same_ports: bool, settings: &[(&str, &str)]) -> Output {
         let ports = if same_ports { self.ports } else { free_ports() };
         let mut command = self.command(ports, settings);
         let mut child = command.stderr(Stdio::piped()).spawn().expect("the binary starts");

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// How long a test waits for a response before it fails.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The client id of every request.
 pub const CLIENT_ID: &str = "odeon-tests";
@@ -96,11 +96,11 @@ impl RawConnection {
     ///
     /// # Errors
     /// A description of what arrived instead.
-    pub async fn try_answer<R: Request>(
+    pub async fn try_response<R: Request>(
         &mut self,
         version: i16,
     ) -> Result<(i32, R::Response), String> {
-        match self.receive(ANSWER_LIMIT).await {
+        match self.receive(RESPONSE_TIMEOUT).await {
             Reply::Frame(frame) => decode::<R>(frame, version)
                 .map_err(|error| format!("{} v{version}: {error}", R::NAME)),
             other => Err(format!("{} v{version}: {other:?}", R::NAME)),
@@ -112,7 +112,7 @@ impl RawConnection {
     /// # Panics
     /// No such response arrives.
     pub async fn answer<R: Request>(&mut self, version: i16) -> (i32, R::Response) {
-        self.try_answer::<R>(version).await.unwrap_or_else(|error| panic!("{error}"))
+        self.try_response::<R>(version).await.unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// Sends a request and waits for its response.
@@ -136,12 +136,12 @@ impl RawConnection {
         request: &R,
     ) -> Result<R::Response, String> {
         self.send(version, request).await;
-        Ok(self.try_answer::<R>(version).await?.1)
+        Ok(self.try_response::<R>(version).await?.1)
     }
 
     /// Whether the node closes the connection, without any further frame.
     pub async fn is_closed_by_node(&mut self) -> bool {
-        self.receive(ANSWER_LIMIT).await == Reply::Closed
+        self.receive(RESPONSE_TIMEOUT).await == Reply::Closed
     }
 
     /// The socket.

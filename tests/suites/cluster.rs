@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use odeon_kernel::spawn;
 use odeon_model::ErrorCode;
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
 
 mod committed;
@@ -77,7 +77,7 @@ fn a_follower_redirects_a_fetch_beyond_its_log_to_the_leader() {
                 false => ErrorCode::NotLeaderOrFollower,
             };
             assert!(
-                matches!(beyond, Err(Trouble::Code(found)) if found == code),
+                matches!(beyond, Err(AttemptError::Code(found)) if found == code),
                 "node {id}: {beyond:?}"
             );
         }
@@ -153,7 +153,7 @@ fn an_isolated_leader_is_replaced_within_seconds_and_acknowledges_nothing_more()
         let first = orders.produce(0, "a").await;
         let leader = orders.leader(0).await;
         cluster.isolate(leader);
-        let mut cut = cluster.client("cut off").answers_within(Duration::from_secs(4));
+        let mut cut = cluster.client("cut off").with_request_timeout(Duration::from_secs(4));
         let batch = odeon_tests::records::batch(1_000, &["lost"]);
         let lost = spawn(async move { cut.produce(leader, "orders", 0, batch).await });
         let clock = cluster.clock();
@@ -167,7 +167,7 @@ fn an_isolated_leader_is_replaced_within_seconds_and_acknowledges_nothing_more()
         assert!(took < Duration::from_secs(4), "{took:?}");
         let end = loop {
             // The isolated node still considers itself the leader.
-            let mut client = cluster.client("writer").answers_within(Duration::from_secs(1));
+            let mut client = cluster.client("writer").with_request_timeout(Duration::from_secs(1));
             let (now, _) = cluster.leader_of("orders", 0).unwrap();
             let batch = odeon_tests::records::batch(1_000, &["b"]);
             if let Ok(offset) = client.produce(now, "orders", 0, batch).await {

@@ -12,7 +12,7 @@ use odeon_protocol::messages::delete_records_request::{
 };
 use odeon_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 use odeon_tests::cluster::TestTopic;
-use odeon_tests::cluster::ops::Tried;
+use odeon_tests::cluster::ops::AttemptResult;
 use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
 
 mod admin;
@@ -70,7 +70,7 @@ async fn boot_all(cluster: &TestCluster) {
 /// Repeats a request until it succeeds, for up to a simulated minute.
 async fn eventually<T, F>(cluster: &TestCluster, request: impl Fn(ClusterClient) -> F) -> T
 where
-    F: Future<Output = Tried<T>>,
+    F: Future<Output = AttemptResult<T>>,
 {
     let clock = cluster.clock();
     let deadline = clock.monotonic() + Duration::from_secs(60);

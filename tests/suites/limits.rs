@@ -9,7 +9,7 @@ use odeon_tests::RawConnection;
 use odeon_tests::node::{
     create_topic, find_coordinator, find_transaction_coordinator, produce, until_led,
 };
-use odeon_tests::process::{NodeProcess, says};
+use odeon_tests::process::{NodeProcess, run_json};
 use odeon_tests::records::batch;
 
 mod kinds;
@@ -59,7 +59,7 @@ fn metric(node: &NodeProcess, name: &str, kind: Kind) -> u64 {
 }
 
 fn run(node: &NodeProcess, command: &[&str]) -> String {
-    let output = says(&node.address().to_string(), command);
+    let output = run_json(&node.address().to_string(), command);
     output.map_or_else(|error| error, |json| json.to_string())
 }
 
@@ -131,7 +131,7 @@ fn assert_warns(node: &NodeProcess, kind: Kind) {
 async fn each_kind_is_rejected_at_a_low_limit_and_the_node_serves_and_restarts_above_it() {
     let mut node = NodeProcess::start(&SETTINGS);
     prepare(&node).await;
-    let listed = says(&node.address().to_string(), &["cluster", "config", "list"]).unwrap();
+    let listed = run_json(&node.address().to_string(), &["cluster", "config", "list"]).unwrap();
     for kind in Kind::ALL {
         let mut rows = listed.as_array().unwrap().iter();
         let row = rows.find(|row| row["key"] == kind.setting()).unwrap();
@@ -166,7 +166,7 @@ async fn each_kind_is_rejected_at_a_low_limit_and_the_node_serves_and_restarts_a
         assert_eq!(kind.create(&node, connection, 900_000..900_001).await, (0, true), "{kind:?}");
     }
     assert_eq!(http(&node, "registry", "GET /schemas/ids/1", "").0, 200);
-    says(&node.address().to_string(), &["topic", "delete", "Topics-0"]).unwrap();
+    run_json(&node.address().to_string(), &["topic", "delete", "Topics-0"]).unwrap();
 }
 
 /// A line of the process's `/proc/PID/status`, in MiB.
@@ -236,7 +236,7 @@ async fn a_node_with_more_replicas_than_its_memory_holds_starts_and_deletes_topi
         run(&node, &["cluster", "health"]).contains("are not running")
     });
     for name in &names[..9] {
-        says(&node.address().to_string(), &["topic", "delete", name]).unwrap();
+        run_json(&node.address().to_string(), &["topic", "delete", name]).unwrap();
     }
     until_led(&mut RawConnection::open(node.address()).await, &names[9]).await;
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use odeon_client::{Client, ClientConfig, QuorumState, parse_addresses};
 use odeon_launcher::NodeFiles;
-use odeon_tests::process::{Process, READY_LIMIT, binary, free_port_pairs, says};
+use odeon_tests::process::{Process, READY_LIMIT, binary, free_port_pairs, run_json};
 use serde_json::{Value, json};
 
 use crate::cli::odeon;
@@ -120,7 +120,7 @@ impl Cluster {
     }
 
     fn status(&self, id: i32) -> Value {
-        until(|| says(&self.address(id), &["cluster", "status"]))
+        until(|| run_json(&self.address(id), &["cluster", "status"]))
     }
 
     fn run(&self, id: i32, command: &str, input: &str) -> String {
@@ -162,8 +162,8 @@ fn nodes_that_list_each_other_form_one_cluster_and_report_a_missing_quorum() {
     cluster.until_logged(3, "cannot reach [1, 2]");
     // The diagnosis has a time limit, which a busy machine can exceed.
     until(|| {
-        let printed =
-            says(&cluster.address(3), &["topic", "create", "late", "--timeout", "1"]).unwrap_err();
+        let printed = run_json(&cluster.address(3), &["topic", "create", "late", "--timeout", "1"])
+            .unwrap_err();
         printed.contains("metadata quorum has no leader").then_some(()).ok_or(printed)
     });
     cluster.start(1, BOTH, &ALL);

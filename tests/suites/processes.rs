@@ -12,7 +12,7 @@ use odeon_client::{
     Client, ClientConfig, Isolation, NewTopic, ProducerConfig, Record, parse_addresses,
 };
 use odeon_launcher::{NodeFiles, Process};
-use odeon_tests::process::{ClusterProcess, binary, says};
+use odeon_tests::process::{ClusterProcess, binary, run_json};
 use tokio::time::timeout;
 
 use crate::upgrade::read_partition;
@@ -193,7 +193,7 @@ fn a_cluster_node_on_a_public_address_needs_a_long_secret() {
         (&[short][..], "is 9 bytes long; it must be at least 16"),
     ];
     for (settings, reason) in cases {
-        let rejected = cluster.nodes()[0].rival(false, settings);
+        let rejected = cluster.nodes()[0].start_rejected(false, settings);
         let printed = String::from_utf8_lossy(&rejected.stderr).into_owned();
         assert_eq!(rejected.status.code(), Some(2), "{printed}");
         assert!(printed.replace('\n', " ").contains(reason), "{printed}");
@@ -270,7 +270,7 @@ fn separate_controllers_and_brokers_form_a_cluster() {
     });
     let status = loop {
         // On a busy machine the controllers may just be electing.
-        match says(&brokers, &["cluster", "status"]) {
+        match run_json(&brokers, &["cluster", "status"]) {
             Ok(status) => break status,
             Err(printed) if printed.contains("NOT_LEADER_OR_FOLLOWER") => {}
             Err(printed) => panic!("{printed}"),
@@ -352,7 +352,7 @@ fn controllers_that_joined_by_themselves_find_each_other_after_all_were_down() {
     runtime.block_on(async { create(&at(&broker).await, "joined", 1).await });
     let begun = std::time::Instant::now();
     loop {
-        let printed = says(&broker, &["cluster", "status"]);
+        let printed = run_json(&broker, &["cluster", "status"]);
         let voters = printed.as_ref().map(|status| &status["quorum"]["voters"]);
         if voters == Ok(&serde_json::json!([1, 2, 3])) {
             break;
@@ -369,7 +369,7 @@ fn an_operator_checks_the_status_and_removes_a_node() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut cluster = ClusterProcess::start(3, &[]);
     runtime.block_on(async { create(&client(&cluster).await, "two", 2).await });
-    let status = cluster.says(&["cluster", "status"]);
+    let status = cluster.run_json(&["cluster", "status"]);
     assert_eq!(status["partitions"]["all"], 3);
     assert_eq!(status["quorum"]["voters"], serde_json::json!([1, 2, 3]));
     let nodes = status["nodes"].as_array().expect("a list");
@@ -377,14 +377,14 @@ fn an_operator_checks_the_status_and_removes_a_node() {
     assert_eq!(nodes.iter().map(leads).sum::<u64>(), 3, "{status}");
     assert!(nodes.iter().all(|node| node["state"] == "alive"), "{status}");
 
-    assert_eq!(cluster.says(&["node", "drain", "2"])["still_leads"], 0);
-    let moved = cluster.says(&["node", "decommission", "2"]);
+    assert_eq!(cluster.run_json(&["node", "drain", "2"])["still_leads"], 0);
+    let moved = cluster.run_json(&["node", "decommission", "2"]);
     assert_eq!(moved["forgotten"], false, "it runs");
-    let nodes = cluster.says(&["node", "list"]);
+    let nodes = cluster.run_json(&["node", "list"]);
     assert_eq!(nodes[1]["replicas"], 0, "{nodes}");
     // Killing the node now affects no partition.
     cluster.node(2).kill();
     runtime.block_on(async { produce(&client(&cluster).await, "two", 0, "x").await });
-    let status = cluster.says(&["cluster", "status"]);
+    let status = cluster.run_json(&["cluster", "status"]);
     assert_eq!(status["partitions"]["under_replicated"], 0, "{status}");
 }

@@ -215,7 +215,7 @@ impl Queue {
     async fn member(&self, id: &'static str) -> Member {
         self.topic.end(0).await;
         let node = self.topic.leader(0).await;
-        let client = self.cluster.client(id).answers_within(Duration::from_secs(60));
+        let client = self.cluster.client(id).with_request_timeout(Duration::from_secs(60));
         let request =
             m::ShareFetchRequest { share_acquire_mode: 1, ..fetch(GROUP, id, self.topic_id) };
         Member { client, node, id, request }

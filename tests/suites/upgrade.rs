@@ -13,7 +13,7 @@ use std::process::Command;
 
 use flate2::read::GzDecoder;
 use odeon_client::{Client, Isolation, Record, TransactionalConfig};
-use odeon_tests::process::{ClusterProcess, Surroundings};
+use odeon_tests::process::{ClusterProcess, Infrastructure};
 use tokio::runtime::Runtime;
 
 use crate::crash::rolling::until_in_sync;
@@ -80,7 +80,7 @@ impl Release {
         if self.has_features {
             settings.extend(features::SETTINGS);
         }
-        let cluster = ClusterProcess::prepare(Surroundings::SHARED, 3, &settings).unwrap();
+        let cluster = ClusterProcess::prepare(Infrastructure::SHARED, 3, &settings).unwrap();
         services::create_input(&cluster);
         features::create_store(&cluster);
         cluster

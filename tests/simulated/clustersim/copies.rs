@@ -14,7 +14,7 @@ use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages as m;
 use odeon_records::{BatchBuilder, PreparedBatch};
 use odeon_tests::cluster::TestTopic;
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 use odeon_tests::node::produce_request;
 use odeon_tests::records::{batch, batch_from, batch_of, headers, marker, transactional};
 use odeon_tests::{ClusterBuilder, TestCluster};
@@ -90,12 +90,12 @@ impl World {
         panic!("no leader responded");
     }
 
-    async fn produce(&self, batch: Bytes) -> Result<Offset, Trouble> {
+    async fn produce(&self, batch: Bytes) -> Result<Offset, AttemptError> {
         let leader = self.topic.leader(0).await;
         self.cluster.client("application").produce(leader, TOPIC, 0, batch).await
     }
 
-    async fn set(&self, key: &str, value: &str) -> Result<(), Trouble> {
+    async fn set(&self, key: &str, value: &str) -> Result<(), AttemptError> {
         let leader = self.topic.leader(0).await;
         self.cluster.client("operator").set_topic_config(leader, TOPIC, key, value).await
     }
@@ -198,7 +198,7 @@ fn producers_wait_for_the_promotion_and_resume_in_order() {
         assert_eq!(world.write(append, &[]).await, (OK, 10));
         assert_eq!(world.log(1).unwrap().view().durable_log_start(), 10);
         let (first, second) = (batch_of((7, 0, 0), &["first"]), batch_of((7, 0, 1), &["second"]));
-        let waits = Err(Trouble::Code(ErrorCode::NotEnoughReplicas));
+        let waits = Err(AttemptError::Code(ErrorCode::NotEnoughReplicas));
         for state in ["sealed", "promoted"] {
             assert_eq!(world.produce(batch(1, &["plain"])).await, waits);
             assert_eq!(world.produce(first.clone()).await, waits);
@@ -206,7 +206,7 @@ fn producers_wait_for_the_promotion_and_resume_in_order() {
         }
         assert_eq!(
             world.produce(second.clone()).await,
-            Err(Trouble::Code(ErrorCode::NotLeaderOrFollower))
+            Err(AttemptError::Code(ErrorCode::NotLeaderOrFollower))
         );
         assert_eq!(world.produce(first).await, Ok(10));
         assert_eq!(world.produce(second).await, Ok(11));
@@ -303,13 +303,13 @@ fn changing_a_copy_needs_alter_on_the_cluster() {
         );
         let denied = ErrorCode::ClusterAuthorizationFailed;
         assert_eq!(world.write(after(0), &[at(0, &["a"])]).await.0, denied);
-        assert_eq!(world.set(mirror::STATE, "sealed").await, Err(Trouble::Code(denied)));
+        assert_eq!(world.set(mirror::STATE, "sealed").await, Err(AttemptError::Code(denied)));
         assert_eq!(world.set(mirror::STATE, "copying").await, Ok(()));
         assert_eq!(world.set("retention.ms", "1000").await, Ok(()));
         let settings = [(mirror::STATE, "copying"), (mirror::SOURCE, SOURCE)];
         assert_eq!(
             client.create_topic(1, "new", 1, 1, &settings).await,
-            Err(Trouble::Code(denied))
+            Err(AttemptError::Code(denied))
         );
         let mut delete = m::DeleteRecordsRequest::default();
         delete.topics.push(m::delete_records_request::DeleteRecordsTopic {

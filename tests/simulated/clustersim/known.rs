@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use odeon_metadata::MetadataImage;
 use odeon_model::{NodeId, TopicId};
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 
 use super::Place;
 use super::counts::Counts;
@@ -31,7 +31,7 @@ pub struct Known {
     pub unfinished: BTreeMap<(TopicId, i32), BTreeSet<NodeId>>,
     /// When each partition last acknowledged a write, or was created.
     pub written_at: BTreeMap<Place, Duration>,
-    pub write_errors: BTreeMap<Place, Trouble>,
+    pub write_errors: BTreeMap<Place, AttemptError>,
     /// The records that were acknowledged or read, by offset. They must never change.
     pub records: BTreeMap<Place, BTreeMap<i64, String>>,
     /// Which of them were acknowledged to their producer.

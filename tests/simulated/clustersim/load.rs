@@ -43,7 +43,7 @@ fn any_node(world: &World) -> Option<NodeId> {
 async fn commit(world: World) {
     let (name, group) = ("committer", "positions".to_owned());
     world.known().progresses(name);
-    let mut client = world.cluster.client(name).answers_within(REQUEST_TIMEOUT);
+    let mut client = world.cluster.client(name).with_request_timeout(REQUEST_TIMEOUT);
     let place: Place = world.group_places()[0].clone();
     let key = (group.clone(), place.clone());
     let home = coordinator_for(&group, OFFSETS_PARTITIONS);

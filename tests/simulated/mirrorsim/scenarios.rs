@@ -6,7 +6,7 @@ use odeon_client::{ConfigChange, Outcome, QueueConfig, ShareConsumer};
 use odeon_kernel::Rng;
 use odeon_kernel::sim::{self, SimClock};
 use odeon_model::ErrorCode;
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 use odeon_tests::cluster::{Protocol, TransactionalProducer};
 use odeon_tests::records::batch;
 
@@ -101,13 +101,13 @@ fn no_producer_transaction_commit_or_dead_letter_changes_a_copy() {
         let accepts_dead_letters = [("errors.deadletterqueue.group.enable", "true")];
         let _copier = copy_first_order(&pair, &accepts_dead_letters).await;
         let (target, mut client) = (&pair.target, pair.target.client("application"));
-        let held = Err(Trouble::Code(ErrorCode::NotEnoughReplicas));
+        let held = Err(AttemptError::Code(ErrorCode::NotEnoughReplicas));
         let early = batch(1_000, &["early"]);
         assert_eq!(client.produce(1, "orders", 0, early.clone()).await, held);
         assert_eq!(client.produce_for_leader(1, "orders", 0, early).await, held);
         assert_eq!(
             client.commit(1, GROUP, None, ("orders", 0, 0)).await,
-            Err(Trouble::Code(ErrorCode::CoordinatorLoadInProgress))
+            Err(AttemptError::Code(ErrorCode::CoordinatorLoadInProgress))
         );
 
         let mut empty = TransactionalProducer::new(target, "empty", Protocol::Classic);

@@ -3,7 +3,7 @@
 use odeon_client::{Client, ConfigChange};
 use odeon_model::ErrorCode;
 use odeon_records::BatchBuilder;
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 
 use super::*;
 use crate::client_machine::observer;
@@ -56,7 +56,7 @@ fn another_registrys_topic_is_read_only_until_it_is_handed_over() {
         assert_eq!(simulation.register(2, "new", 1).await.1["id"], 102);
         assert_eq!(
             client.produce(leader, TOPIC, 0, noop).await,
-            Err(Trouble::Code(ErrorCode::InvalidTopicException))
+            Err(AttemptError::Code(ErrorCode::InvalidTopicException))
         );
         assert!(admin.create_partitions(TOPIC, 2).await.is_err());
         assert!(

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use odeon_model::ErrorCode;
 use odeon_records::{BatchBuilder, Compression, RecordHeader};
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 
 use super::*;
 
-const INVALID: Result<i64, Trouble> = Err(Trouble::Code(ErrorCode::InvalidRecord));
+const INVALID: Result<i64, AttemptError> = Err(AttemptError::Code(ErrorCode::InvalidRecord));
 const VALUES: (&str, &str) = ("confluent.value.schema.validation", "true");
 
 /// A record of nulls, and one with this key and value.
@@ -63,7 +63,7 @@ fn only_ids_of_the_subject_pass_in_every_codec_and_an_outage_is_retriable() {
         }
         assert_eq!(client.produce(leader, "t", 0, batch(0, &[0, 0, 0, 0, 2], &[])).await, Ok(12));
         let unknown = client.produce(leader, "t", 0, batch(0, &[0, 0, 0, 0, 3], &[])).await;
-        assert_eq!(unknown, Err(Trouble::Code(ErrorCode::RequestTimedOut)));
+        assert_eq!(unknown, Err(AttemptError::Code(ErrorCode::RequestTimedOut)));
     });
 }
 

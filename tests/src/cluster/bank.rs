@@ -218,7 +218,7 @@ impl Clerk {
         let producer = &mut self.producer;
         producer.send(&topic, from, &format!("{name}:-{count}")).await?;
         // A delayed EndTxn of the previous transaction must not end this one.
-        if let Some(code) = producer.repeat_last_end_as_its_contrary().await
+        if let Some(code) = producer.send_late_opposite_end().await
             && code == ErrorCode::None
         {
             let what = format!("{name}: the end of an earlier transaction was taken for its own");

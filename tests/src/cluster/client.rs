@@ -57,7 +57,7 @@ impl ClusterClient {
 
     /// Sets the timeout of each request.
     #[must_use]
-    pub fn answers_within(mut self, limit: Duration) -> Self {
+    pub fn with_request_timeout(mut self, limit: Duration) -> Self {
         self.request_timeout = limit;
         self
     }

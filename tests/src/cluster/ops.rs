@@ -26,34 +26,34 @@ const TOPIC_RESOURCE: i8 = 2;
 
 /// Why an attempt failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trouble {
+pub enum AttemptError {
     /// No response arrived, so the outcome is unknown.
     Lost,
     /// The response has this error code.
     Code(ErrorCode),
 }
 
-impl From<Lost> for Trouble {
+impl From<Lost> for AttemptError {
     fn from(Lost: Lost) -> Self {
         Self::Lost
     }
 }
 
-fn check(code: i16) -> Result<(), Trouble> {
+fn check(code: i16) -> Result<(), AttemptError> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
-        code => Err(Trouble::Code(code)),
+        code => Err(AttemptError::Code(code)),
     }
 }
 
 /// The result of one attempt.
-pub type Tried<T> = Result<T, Trouble>;
+pub type AttemptResult<T> = Result<T, AttemptError>;
 
 impl ClusterClient {
     /// Creates a topic through a node, and returns its id.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn create_topic(
         &mut self,
         via: NodeId,
@@ -61,7 +61,7 @@ impl ClusterClient {
         partitions: i32,
         replicas: i16,
         configs: &[(&str, &str)],
-    ) -> Tried<Uuid> {
+    ) -> AttemptResult<Uuid> {
         let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
             name: (*name).to_owned(),
             value: Some((*value).to_owned()),
@@ -84,14 +84,14 @@ impl ClusterClient {
     /// Sets a key of a topic's configuration.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn set_topic_config(
         &mut self,
         via: NodeId,
         topic: &str,
         key: &str,
         value: &str,
-    ) -> Tried<()> {
+    ) -> AttemptResult<()> {
         let config = AlterableConfig {
             name: key.to_owned(),
             value: Some(value.to_owned()),
@@ -113,8 +113,13 @@ impl ClusterClient {
     /// it has seen.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub async fn find_leader(&mut self, via: NodeId, topic: &str, partition: i32) -> Tried<NodeId> {
+    /// [`AttemptError`].
+    pub async fn find_leader(
+        &mut self,
+        via: NodeId,
+        topic: &str,
+        partition: i32,
+    ) -> AttemptResult<NodeId> {
         let request =
             MetadataRequest { allow_auto_topic_creation: false, ..metadata_request(topic) };
         let mut response = self.call(via, 12, &request).await?;
@@ -123,10 +128,10 @@ impl ClusterClient {
         let mut partitions = topic.partitions.into_iter();
         let found = partitions
             .find(|found| found.partition_index == partition)
-            .ok_or(Trouble::Code(ErrorCode::UnknownTopicOrPartition))?;
+            .ok_or(AttemptError::Code(ErrorCode::UnknownTopicOrPartition))?;
         check(found.error_code)?;
         match self.is_older(topic.topic_id, partition, found.leader_epoch) {
-            true => Err(Trouble::Code(ErrorCode::FencedLeaderEpoch)),
+            true => Err(AttemptError::Code(ErrorCode::FencedLeaderEpoch)),
             false => Ok(found.leader_id),
         }
     }
@@ -134,8 +139,8 @@ impl ClusterClient {
     /// A new producer id and its epoch.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub async fn init_producer(&mut self, via: NodeId) -> Tried<(i64, i16)> {
+    /// [`AttemptError`].
+    pub async fn init_producer(&mut self, via: NodeId) -> AttemptResult<(i64, i16)> {
         let request = InitProducerIdRequest {
             transactional_id: None,
             producer_id: -1,
@@ -150,14 +155,14 @@ impl ClusterClient {
     /// Produces a batch with acks=all, and returns its base offset.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn produce(
         &mut self,
         leader: NodeId,
         topic: &str,
         partition: i32,
         batch: Bytes,
-    ) -> Tried<i64> {
+    ) -> AttemptResult<i64> {
         let request = produce_request(topic, partition, batch);
         self.produce_as(leader, request).await
     }
@@ -165,19 +170,19 @@ impl ClusterClient {
     /// Produces a batch with acks=1, and returns its base offset.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn produce_for_leader(
         &mut self,
         leader: NodeId,
         topic: &str,
         partition: i32,
         batch: Bytes,
-    ) -> Tried<i64> {
+    ) -> AttemptResult<i64> {
         let request = ProduceRequest { acks: 1, ..produce_request(topic, partition, batch) };
         self.produce_as(leader, request).await
     }
 
-    async fn produce_as(&mut self, leader: NodeId, request: ProduceRequest) -> Tried<i64> {
+    async fn produce_as(&mut self, leader: NodeId, request: ProduceRequest) -> AttemptResult<i64> {
         let mut response = self.call(leader, 12, &request).await?;
         let found = response.responses.remove(0).partition_responses.remove(0);
         check(found.error_code)?;
@@ -187,7 +192,7 @@ impl ClusterClient {
     /// The records from an offset on, and the high watermark.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn fetch(
         &mut self,
         leader: NodeId,
@@ -195,7 +200,7 @@ impl ClusterClient {
         partition: i32,
         from: i64,
         max_wait_ms: i32,
-    ) -> Tried<(Vec<(i64, String)>, i64)> {
+    ) -> AttemptResult<(Vec<(i64, String)>, i64)> {
         let partition = (topic, partition);
         let fetched = self.fetch_set(leader, partition, from, max_wait_ms).await?;
         let (set, high_watermark) = fetched;
@@ -208,14 +213,14 @@ impl ClusterClient {
     /// Fetches the batches from the one that contains `from`, and the high watermark.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn fetch_set(
         &mut self,
         leader: NodeId,
         partition: (&str, i32),
         from: i64,
         max_wait_ms: i32,
-    ) -> Tried<(Bytes, i64)> {
+    ) -> AttemptResult<(Bytes, i64)> {
         let request = fetch_request(partition, from, max_wait_ms, 64 << 10);
         let mut response = self.call(leader, 12, &request).await?;
         check(response.error_code)?;
@@ -227,14 +232,14 @@ impl ClusterClient {
     /// An offset by its time: -1 for the latest, -2 for the earliest.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn offset(
         &mut self,
         leader: NodeId,
         topic: &str,
         partition: i32,
         timestamp: i64,
-    ) -> Tried<i64> {
+    ) -> AttemptResult<i64> {
         let request = list_offset_request(topic, partition, timestamp);
         let mut response = self.call(leader, 7, &request).await?;
         let found = response.topics.remove(0).partitions.remove(0);
@@ -245,8 +250,8 @@ impl ClusterClient {
     /// Queries a node for a group's coordinator.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub async fn find_coordinator(&mut self, via: NodeId, group: &str) -> Tried<NodeId> {
+    /// [`AttemptError`].
+    pub async fn find_coordinator(&mut self, via: NodeId, group: &str) -> AttemptResult<NodeId> {
         let request = FindCoordinatorRequest { key: group.to_owned(), ..Default::default() };
         let response = self.call(via, 3, &request).await?;
         check(response.error_code)?;
@@ -256,14 +261,14 @@ impl ClusterClient {
     /// Commits an offset for a group; `member` is its id and generation, or none.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn commit(
         &mut self,
         coordinator: NodeId,
         group: &str,
         member: Option<(&str, i32)>,
         (topic, partition, offset): (&str, i32, i64),
-    ) -> Tried<()> {
+    ) -> AttemptResult<()> {
         let request = commit_request(group, member, (topic, partition), offset);
         let mut response = self.call(coordinator, 9, &request).await?;
         check(response.topics.remove(0).partitions.remove(0).error_code)
@@ -272,14 +277,14 @@ impl ClusterClient {
     /// A group's committed offset, -1 for none.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn committed(
         &mut self,
         coordinator: NodeId,
         group: &str,
         topic: &str,
         partition: i32,
-    ) -> Tried<i64> {
+    ) -> AttemptResult<i64> {
         let request = committed_request(group, (topic, partition));
         let mut response = self.call(coordinator, 7, &request).await?;
         check(response.error_code)?;
@@ -291,14 +296,14 @@ impl ClusterClient {
     /// Reassigns a partition. The first replica is the preferred leader.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`AttemptError`].
     pub async fn reassign(
         &mut self,
         via: NodeId,
         topic: &str,
         partition: i32,
         replicas: &[NodeId],
-    ) -> Tried<()> {
+    ) -> AttemptResult<()> {
         let partition = ReassignablePartition {
             partition_index: partition,
             replicas: Some(replicas.to_vec()),
@@ -322,8 +327,13 @@ impl ClusterClient {
     /// Elects a partition's preferred replica as its leader.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub async fn elect_preferred(&mut self, via: NodeId, topic: &str, partition: i32) -> Tried<()> {
+    /// [`AttemptError`].
+    pub async fn elect_preferred(
+        &mut self,
+        via: NodeId,
+        topic: &str,
+        partition: i32,
+    ) -> AttemptResult<()> {
         let topic = TopicPartitions {
             topic: topic.to_owned(),
             partitions: vec![partition],

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
 
-use super::ops::{Tried, Trouble};
+use super::ops::{AttemptError, AttemptResult};
 use super::{ClusterClient, TIMEOUT, TestCluster};
 use crate::records::{batch_of, headers, read};
 
@@ -68,7 +68,7 @@ impl TestTopic {
             let via = retries.next().await;
             let created = client.create_topic(via, name, partitions, replicas, configs).await;
             match created {
-                Ok(_) | Err(Trouble::Code(ErrorCode::TopicAlreadyExists)) => break,
+                Ok(_) | Err(AttemptError::Code(ErrorCode::TopicAlreadyExists)) => break,
                 Err(error) => retries.error = Some(error),
             }
         }
@@ -231,7 +231,7 @@ impl<'a> LeaderRequest<'a> {
         }
     }
 
-    fn take<T>(&mut self, response: Tried<T>) -> Option<T> {
+    fn take<T>(&mut self, response: AttemptResult<T>) -> Option<T> {
         match response {
             Ok(response) => Some(response),
             Err(error) => {
@@ -248,7 +248,7 @@ pub(super) struct Retries<'a> {
     what: &'a str,
     deadline: Duration,
     count: usize,
-    pub(super) error: Option<Trouble>,
+    pub(super) error: Option<AttemptError>,
 }
 
 impl<'a> Retries<'a> {

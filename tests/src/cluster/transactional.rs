@@ -16,7 +16,7 @@ use odeon_protocol::messages::{
 };
 use odeon_records::{BatchBuilder, Limits, RecordView, records, split_batches};
 
-use super::ops::Trouble;
+use super::ops::AttemptError;
 use super::topic::Retries;
 use super::{ClusterClient, Lost, TestCluster};
 use crate::node::produce_request;
@@ -144,7 +144,7 @@ impl TransactionalProducer {
             };
             let response = self.client.call(leader, version, &request).await;
             retries.error = match response {
-                Err(Lost) => Some(Trouble::Lost),
+                Err(Lost) => Some(AttemptError::Lost),
                 Ok(mut response) => {
                     let found = response.responses.remove(0).partition_responses.remove(0);
                     match ErrorCode::from_code(found.error_code) {
@@ -152,7 +152,7 @@ impl TransactionalProducer {
                             self.sequences.insert(target, sequence + 1);
                             return Ok(found.base_offset);
                         }
-                        code if code.is_retriable() => Some(Trouble::Code(code)),
+                        code if code.is_retriable() => Some(AttemptError::Code(code)),
                         code => return Err(code),
                     }
                 }
@@ -260,7 +260,7 @@ impl TransactionalProducer {
 
     /// Sends the last EndTxn again with the opposite result, like a delayed request, and returns the response's code.
     /// Only transactions version 2 can distinguish it from a request for the next transaction.
-    pub async fn repeat_last_end_as_its_contrary(&mut self) -> Option<ErrorCode> {
+    pub async fn send_late_opposite_end(&mut self) -> Option<ErrorCode> {
         let late = self.last_end.take()?;
         let late = EndTxnRequest { committed: !late.committed, ..late };
         let (id, via) = (self.id.clone(), *self.client.cluster().running().first()?);
@@ -295,10 +295,10 @@ impl TransactionalProducer {
                 continue;
             };
             retries.error = match self.client.call(coordinator, version, request).await {
-                Err(Lost) => Some(Trouble::Lost),
+                Err(Lost) => Some(AttemptError::Lost),
                 Ok(response) => match ErrorCode::from_code(code(&response)) {
                     ErrorCode::None => return Ok(response),
-                    code if code.is_retriable() => Some(Trouble::Code(code)),
+                    code if code.is_retriable() => Some(AttemptError::Code(code)),
                     code => return Err(code),
                 },
             };

@@ -8,14 +8,14 @@ use super::{Machine, Network, NodeProcess, Volume, free_ports};
 
 /// The network and the disks of a cluster's nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Surroundings {
+pub struct Infrastructure {
     /// Each node has a network namespace of its own, and links that can be cut.
     pub network: bool,
     /// The file system of each node's log directory.
     pub volume: Volume,
 }
 
-impl Surroundings {
+impl Infrastructure {
     /// The loopback interface and the machine's disk, which need no privileges.
     pub const SHARED: Self = Self { network: false, volume: Volume::Shared };
 
@@ -53,7 +53,7 @@ impl ClusterProcess {
     /// # Panics
     /// They do not start.
     pub fn start(nodes: i32, settings: &[(&str, &str)]) -> Self {
-        Self::start_in(Surroundings::SHARED, nodes, settings).expect("it needs no rights")
+        Self::start_in(Infrastructure::SHARED, nodes, settings).expect("it needs no rights")
     }
 
     /// Like [`Self::start`], with a private network or volumes.
@@ -64,11 +64,11 @@ impl ClusterProcess {
     /// # Panics
     /// They do not start.
     pub fn start_in(
-        surroundings: Surroundings,
+        infrastructure: Infrastructure,
         nodes: i32,
         settings: &[(&str, &str)],
     ) -> io::Result<Self> {
-        let mut cluster = Self::prepare(surroundings, nodes, settings)?;
+        let mut cluster = Self::prepare(infrastructure, nodes, settings)?;
         cluster.start_all();
         Ok(cluster)
     }
@@ -79,7 +79,7 @@ impl ClusterProcess {
     /// They do not start.
     pub fn start_with_defaults(nodes: i32) -> Self {
         let mut cluster =
-            Self::prepare(Surroundings::SHARED, nodes, &[]).expect("it needs no rights");
+            Self::prepare(Infrastructure::SHARED, nodes, &[]).expect("it needs no rights");
         let list = cluster.bootstrap();
         for node in &mut cluster.nodes {
             node.cluster = Some(list.clone());
@@ -93,7 +93,7 @@ impl ClusterProcess {
     /// # Panics
     /// It does not within 100 seconds.
     pub fn until_healthy(&self) {
-        self.says(&["cluster", "health", "--wait=100s", "--ignore=disk_almost_full"]);
+        self.run_json(&["cluster", "health", "--wait=100s", "--ignore=disk_almost_full"]);
     }
 
     /// Creates the nodes' directories and chooses their ports, without starting them.
@@ -101,11 +101,11 @@ impl ClusterProcess {
     /// # Errors
     /// This machine does not allow the network or the volumes.
     pub fn prepare(
-        surroundings: Surroundings,
+        infrastructure: Infrastructure,
         nodes: i32,
         settings: &[(&str, &str)],
     ) -> io::Result<Self> {
-        let network = match surroundings.network {
+        let network = match infrastructure.network {
             true => Some(Network::new(nodes)?),
             false => None,
         };
@@ -131,7 +131,7 @@ impl ClusterProcess {
         all.extend_from_slice(settings);
         let prepare = |(id, machine, ports)| -> io::Result<NodeProcess> {
             let mut node = NodeProcess::prepare(id, machine, ports, voters.clone(), &all);
-            node.mount = Mount::new(surroundings.volume, &node.data())?;
+            node.mount = Mount::new(infrastructure.volume, &node.data())?;
             Ok(node)
         };
         let nodes = machines.into_iter().map(prepare).collect::<io::Result<_>>()?;
@@ -188,7 +188,7 @@ impl ClusterProcess {
     ///
     /// # Panics
     /// It fails.
-    pub fn says(&self, command: &[&str]) -> serde_json::Value {
-        super::says(&self.bootstrap(), command).unwrap_or_else(|error| panic!("{error}"))
+    pub fn run_json(&self, command: &[&str]) -> serde_json::Value {
+        super::run_json(&self.bootstrap(), command).unwrap_or_else(|error| panic!("{error}"))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use odeon_actors::controller::remote_deletions;
 use odeon_actors::tiering::StoreFaults;
 use odeon_model::{ErrorCode, Uuid};
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 
 use super::{TOPIC, Tiered, down, nodes, simulate};
 use crate::durability::{delete_records, delete_topic};
@@ -49,7 +49,7 @@ fn deleted_records_stay_deleted_after_a_failover_during_an_outage() {
         orders.assert_holds(7..13).await;
         assert_eq!(orders.keys(".log").len(), 2);
         let deleted = cluster.client("reader").fetch(orders.leader(), TOPIC, 0, 6, 0).await;
-        assert_eq!(deleted, Err(Trouble::Code(ErrorCode::OffsetOutOfRange)));
+        assert_eq!(deleted, Err(AttemptError::Code(ErrorCode::OffsetOutOfRange)));
     });
 }
 

@@ -8,7 +8,7 @@ use odeon_actors::tiering::StoreFaults;
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::fetch_request::FetchPartition;
 use odeon_records::BatchBuilder;
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 use odeon_tests::cluster::{Protocol, TransactionalProducer, read_committed};
 use odeon_tests::node::list_offset_request;
 use odeon_tests::records::{batch, read};
@@ -186,7 +186,7 @@ fn a_corrupt_or_missing_object_is_named_and_never_skipped() {
             };
             orders.replace(key, corrupt);
             let failed = client.fetch(1, TOPIC, 0, offset, 200).await;
-            assert_eq!(failed, Err(Trouble::Code(ErrorCode::KafkaStorageError)), "{key}");
+            assert_eq!(failed, Err(AttemptError::Code(ErrorCode::KafkaStorageError)), "{key}");
             assert!(orders.has_error(key), "{:?}", orders.status());
             orders.replace(key, Some(intact));
             assert_eq!(orders.topic.fetch(0, offset).await[0], value(offset));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use odeon_actors::tiering::{StoreFaults, TopicFile};
 use odeon_log::LogConfig;
 use odeon_model::ErrorCode;
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 
 use super::{TOPIC, Tiered, down, nodes, simulate};
 use crate::durability::delete_records;
@@ -75,7 +75,7 @@ fn an_outage_stops_no_producer_and_every_replica_frees_its_disk_afterwards() {
         assert!(orders.status().unwrap().upload_lag_bytes > 3_000);
         assert_eq!(orders.topic.fetch(0, 6).await.len(), 13);
         let mut client = cluster.client("reader");
-        let failed = Some(Trouble::Code(ErrorCode::KafkaStorageError));
+        let failed = Some(AttemptError::Code(ErrorCode::KafkaStorageError));
         assert_eq!(client.fetch(orders.leader(), TOPIC, 0, 0, 100).await.err(), failed);
         assert_eq!(client.offset(orders.leader(), TOPIC, 0, 0).await.err(), failed);
 
@@ -89,7 +89,7 @@ fn an_outage_stops_no_producer_and_every_replica_frees_its_disk_afterwards() {
         orders.assert_holds(0..19).await;
         let follower = orders.leader() % 3 + 1;
         let redirected = client.fetch(follower, TOPIC, 0, 0, 100).await;
-        assert_eq!(redirected, Err(Trouble::Code(ErrorCode::NotLeaderOrFollower)));
+        assert_eq!(redirected, Err(AttemptError::Code(ErrorCode::NotLeaderOrFollower)));
     });
 }
 

@@ -3,7 +3,7 @@
 use odeon_actors::partition::{Acks, Origin};
 use odeon_client::{Client, Record, TransactionalConfig};
 use odeon_tests::node::NodeBuilder;
-use odeon_tests::process::says;
+use odeon_tests::process::run_json;
 use odeon_tests::records::transactional;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -12,7 +12,7 @@ async fn only_a_transaction_without_a_coordinator_is_found_and_aborted_in_its_pa
         NodeBuilder::default().set("transaction.state.log.num.partitions", "1").start().await;
     let id = node.create_topic("t", 1, &[]).await;
     let bootstrap = node.address().to_string();
-    let odeon = |line: &str| says(&bootstrap, &line.split(' ').collect::<Vec<_>>());
+    let odeon = |line: &str| run_json(&bootstrap, &line.split(' ').collect::<Vec<_>>());
 
     // The leader accepts a batch that no coordinator has verified.
     let route = node.node.handle().routing.get(id, 0).unwrap();

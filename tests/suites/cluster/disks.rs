@@ -9,7 +9,7 @@ use odeon_kernel::{Disk, TaskGuard, spawn};
 use odeon_metadata::NO_LEADER;
 use odeon_model::{ErrorCode, TopicPartition};
 use odeon_tests::cluster::TestTopic;
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 use odeon_tests::records::{batch, batch_of};
 use odeon_tests::{ClusterBuilder, TestCluster};
 
@@ -360,7 +360,7 @@ fn a_leader_with_a_full_disk_returns_no_error_that_resets_a_producer() {
         {
             let rejected = client.produce(leader, "orders", 0, batch(sequence)).await;
             assert!(
-                matches!(rejected, Err(Trouble::Code(found)) if found == code),
+                matches!(rejected, Err(AttemptError::Code(found)) if found == code),
                 "{sequence}: {rejected:?}"
             );
         }
@@ -371,7 +371,7 @@ fn a_leader_with_a_full_disk_returns_no_error_that_resets_a_producer() {
         }
         // Now the gap is the producer's own.
         let gap = client.produce(leader, "orders", 0, batch(9)).await;
-        assert!(matches!(gap, Err(Trouble::Code(ErrorCode::OutOfOrderSequenceNumber))));
+        assert!(matches!(gap, Err(AttemptError::Code(ErrorCode::OutOfOrderSequenceNumber))));
         cluster.shutdown().await;
     });
 }

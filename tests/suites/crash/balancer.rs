@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use odeon_tests::process::{ClusterProcess, NodeProcess, Surroundings, Volume, says};
+use odeon_tests::process::{ClusterProcess, Infrastructure, NodeProcess, Volume, run_json};
 use serde_json::Value;
 
 use super::load::{Load, Shape};
@@ -27,7 +27,7 @@ const SETTINGS: [(&str, &str); 10] = [
 
 /// The nodes of `odeon cluster status`, if all replicas are in sync.
 fn nodes(bootstrap: &str) -> Result<Vec<Value>, String> {
-    let status = says(bootstrap, &["cluster", "status"])?;
+    let status = run_json(bootstrap, &["cluster", "status"])?;
     let is_whole =
         status["partitions"]["under_replicated"] == 0 && status["partitions"]["offline"] == 0;
     let nodes = status["nodes"].as_array().filter(|_| is_whole);
@@ -44,7 +44,7 @@ fn until(bootstrap: &str, what: &str, holds: impl Fn(&[Value]) -> bool) -> Vec<V
     let begun = Instant::now();
     let check = || {
         std::thread::sleep(INTERVAL);
-        let (status, nodes) = (says(bootstrap, &["cluster", "balancer"])?, nodes(bootstrap)?);
+        let (status, nodes) = (run_json(bootstrap, &["cluster", "balancer"])?, nodes(bootstrap)?);
         let is_idle = status["moves"] == serde_json::json!([]) && status["planned"] == 0;
         let state = format!("{status} {nodes:?}");
         (is_idle && holds(&nodes)).then_some(nodes).ok_or(state)
@@ -72,9 +72,9 @@ fn used_percent(node: &NodeProcess) -> u64 {
 #[test]
 #[ignore = "needs root, and installs librdkafka for Python: cargo xtask balancer"]
 fn five_nodes_replace_a_lost_one_fill_a_new_one_and_relieve_a_disk_without_loss() {
-    let surroundings = Surroundings { network: false, volume: Volume::Small(128) };
+    let infrastructure = Infrastructure { network: false, volume: Volume::Small(128) };
     let mut cluster =
-        ClusterProcess::start_in(surroundings, 5, &SETTINGS).expect("mounting needs root");
+        ClusterProcess::start_in(infrastructure, 5, &SETTINGS).expect("mounting needs root");
     let shape = Shape {
         partitions: 15,
         replicas: 3,
@@ -91,7 +91,8 @@ fn five_nodes_replace_a_lost_one_fill_a_new_one_and_relieve_a_disk_without_loss(
     let all = total(&until(&bootstrap, "the cluster is settled", |_| true));
 
     // The active controller's node is lost, so the Balancer moves too.
-    let lost = cluster.says(&["cluster", "status"])["quorum"]["leader"].as_i64().unwrap() as i32;
+    let lost =
+        cluster.run_json(&["cluster", "status"])["quorum"]["leader"].as_i64().unwrap() as i32;
     cluster.node(lost).kill();
     until(&bootstrap, "the lost node is replaced", |nodes| {
         replicas(nodes, lost) == 0 && total(nodes) == all
@@ -111,13 +112,13 @@ fn five_nodes_replace_a_lost_one_fill_a_new_one_and_relieve_a_disk_without_loss(
     eprintln!("the disk of node {} is {} % full", full.id(), used_percent(full));
 
     let is_at_rest = || {
-        let before = cluster.says(&["topic", "describe", "kills"]);
+        let before = cluster.run_json(&["topic", "describe", "kills"]);
         let moves = || {
             cluster.nodes().iter().map(|node| node.log().matches("the Balancer started").count())
         };
         let started: usize = moves().sum();
         std::thread::sleep(INTERVAL * 10);
-        let after = cluster.says(&["topic", "describe", "kills"]);
+        let after = cluster.run_json(&["topic", "describe", "kills"]);
         let lists = |topic: &Value| {
             let partitions = topic[0]["partitions"].as_array().unwrap().iter();
             Vec::from_iter(partitions.map(|one| one["replicas"].clone()))

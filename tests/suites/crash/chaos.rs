@@ -10,7 +10,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use odeon_kernel::Rng;
-use odeon_tests::process::{CLIENTS, ClusterProcess, Surroundings, Volume};
+use odeon_tests::process::{CLIENTS, ClusterProcess, Infrastructure, Volume};
 
 use super::kills::acked_beyond;
 use super::load::{Load, Shape};
@@ -24,7 +24,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("log.flush.offset.checkpoint.interval.ms", "700"),
 ];
 
-const ALL: Surroundings = Surroundings { network: true, volume: Volume::Small(96) };
+const ALL: Infrastructure = Infrastructure { network: true, volume: Volume::Small(96) };
 
 /// A fault of one node or of all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,10 +50,10 @@ enum Fault {
 use Fault::*;
 
 impl Fault {
-    fn is_possible_in(self, surroundings: Surroundings) -> bool {
+    fn is_possible_in(self, infrastructure: Infrastructure) -> bool {
         match self {
-            CutOff | Mute | Apart => surroundings.network,
-            Full => surroundings.volume != Volume::Shared,
+            CutOff | Mute | Apart => infrastructure.network,
+            Full => infrastructure.volume != Volume::Shared,
             Kill | Pause | Stop | Blackout | Storm => true,
         }
     }
@@ -72,7 +72,7 @@ struct Tally {
 
 struct Chaos {
     cluster: ClusterProcess,
-    surroundings: Surroundings,
+    infrastructure: Infrastructure,
     rng: Rng,
     tally: Tally,
 }
@@ -82,17 +82,17 @@ struct Chaos {
 fn random_cluster_faults_lose_and_duplicate_no_acknowledged_record() {
     let (rounds, seed) = (number("ODEON_CHAOS_ROUNDS", 4), number("ODEON_CHAOS_SEED", 1));
     let requested = match number("ODEON_CHAOS_ALL", 0) {
-        0 => Surroundings::SHARED,
+        0 => Infrastructure::SHARED,
         _ => ALL,
     };
-    let (surroundings, left_out) = requested.allowed();
+    let (infrastructure, left_out) = requested.allowed();
     for why in &left_out {
         eprintln!("LEFT OUT, this machine does not allow it: {why}");
     }
     let (rng, begun) = (Rng::from_seed(seed), Instant::now());
     let is_secured = number("ODEON_CHAOS_SECURE", 0) == 1;
     let settings = [SETTINGS, if is_secured { secured::SETTINGS } else { &[] }].concat();
-    let mut cluster = ClusterProcess::prepare(surroundings, 3, &settings).expect("it is allowed");
+    let mut cluster = ClusterProcess::prepare(infrastructure, 3, &settings).expect("it is allowed");
     let mut secured = is_secured.then(|| Secured::prepare(&cluster));
     cluster.start_all();
     let addresses: Vec<_> = cluster.nodes().iter().map(|node| node.address()).collect();
@@ -111,7 +111,7 @@ fn random_cluster_faults_lose_and_duplicate_no_acknowledged_record() {
         }
         None => Load::start(&cluster.bootstrap(), shape),
     };
-    let mut chaos = Chaos { cluster, surroundings, rng, tally: Tally::default() };
+    let mut chaos = Chaos { cluster, infrastructure, rng, tally: Tally::default() };
     let mut acked = 0;
     while chaos.tally.rounds < rounds {
         acked_beyond(&mut load, acked, || chaos.revive());
@@ -152,7 +152,7 @@ fn random_cluster_faults_lose_and_duplicate_no_acknowledged_record() {
 impl Chaos {
     fn choose(&self, rounds: u64) -> Fault {
         // A short run has one round of each kind that needs no privileges.
-        if rounds < 20 && self.surroundings == Surroundings::SHARED {
+        if rounds < 20 && self.infrastructure == Infrastructure::SHARED {
             return [Kill, Pause, Stop, Blackout][(self.tally.rounds % 4) as usize];
         }
         let all =
@@ -162,7 +162,7 @@ impl Chaos {
 
     /// Chooses at random among the faults that this machine allows.
     fn draw(&self, from: &[Fault]) -> Fault {
-        let possible = from.iter().filter(|fault| fault.is_possible_in(self.surroundings));
+        let possible = from.iter().filter(|fault| fault.is_possible_in(self.infrastructure));
         let possible: Vec<Fault> = possible.copied().collect();
         possible[self.rng.below(possible.len() as u64) as usize]
     }

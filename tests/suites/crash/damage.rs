@@ -126,7 +126,13 @@ fn damage_to_one_node_at_a_time_loses_no_acknowledged_record() {
     let mut cluster = ClusterProcess::start_with_defaults(3);
     let partitions = format!("--partitions={PARTITIONS}");
     cluster.until_healthy();
-    cluster.says(&["topic", "create", TOPIC, &partitions, "--config=internal.segment.bytes=30000"]);
+    cluster.run_json(&[
+        "topic",
+        "create",
+        TOPIC,
+        &partitions,
+        "--config=internal.segment.bytes=30000",
+    ]);
     let mut text = Text::new(cluster.bootstrap());
     finish(text.send());
     for round in 1..=number("ODEON_DAMAGE_ROUNDS", 30) {

@@ -153,7 +153,7 @@ fn every_job_is_accepted_or_dead_lettered_through_kills() {
         (ClusterProcess::start(3, SETTINGS), tempfile::tempdir().unwrap().keep());
     println!("the workers' logs are in {}", directory.display());
     for line in SET_UP {
-        cluster.says(&line.split_whitespace().collect::<Vec<_>>());
+        cluster.run_json(&line.split_whitespace().collect::<Vec<_>>());
     }
     let bootstrap = cluster.bootstrap();
     let client = runtime.block_on(Client::connect(&bootstrap)).unwrap();

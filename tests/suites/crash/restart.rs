@@ -239,10 +239,10 @@ fn a_second_node_on_the_same_port_or_directory_fails_and_the_first_continues() {
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     let other = node.home().join("other").display().to_string();
-    let port = error_of(node.rival(true, &[("log.dirs", &other)]));
+    let port = error_of(node.start_rejected(true, &[("log.dirs", &other)]));
     let address = node.address().to_string();
     assert!(port.contains(&address) && port.contains("in use"), "{port}");
-    let directory = error_of(node.rival(false, &[]));
+    let directory = error_of(node.start_rejected(false, &[]));
     let data = node.data().display().to_string();
     assert!(directory.contains(&data), "{directory}");
     assert!(!directory.contains("panicked") && directory.lines().count() < 5, "{directory}");

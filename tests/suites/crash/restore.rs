@@ -28,7 +28,8 @@ fn check_wrong_settings(cluster: &ClusterProcess, home: &Path) {
     for key in ["s3.bucket.name", "aws.access.key.id", "aws.secret.access.key"] {
         let key = format!("rsm.config.storage.{key}");
         let settings = [(&*key, "wrong"), ("log.dirs", data.to_str().unwrap())];
-        let error = String::from_utf8(cluster.nodes()[0].rival(false, &settings).stderr).unwrap();
+        let error =
+            String::from_utf8(cluster.nodes()[0].start_rejected(false, &settings).stderr).unwrap();
         assert!(error.contains(&format!("correct {key}")), "{error}");
     }
 }

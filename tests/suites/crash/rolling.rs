@@ -14,7 +14,7 @@ const TIMES: u32 = 2;
 pub(crate) fn until_in_sync(cluster: &ClusterProcess) {
     let mut status = serde_json::Value::Null;
     let is_in_sync = poll_every(Duration::from_millis(50), Duration::from_secs(60), || {
-        status = cluster.says(&["cluster", "status"]);
+        status = cluster.run_json(&["cluster", "status"]);
         status["partitions"]["under_replicated"] == 0 && status["partitions"]["offline"] == 0
     });
     assert!(is_in_sync, "{status}");

@@ -76,7 +76,15 @@ impl Secured {
         );
         fs::write(&file, admin).unwrap();
         for (operations, resource) in [("read", "group:*"), ("create,read,write", "topic:kills")] {
-            cluster.says(&["acl", "add", "load", operations, resource, "--command-config", &file]);
+            cluster.run_json(&[
+                "acl",
+                "add",
+                "load",
+                operations,
+                resource,
+                "--command-config",
+                &file,
+            ]);
         }
         json!({
             "security.protocol": "SASL_SSL",

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use odeon_launcher::poll_every;
 use odeon_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use odeon_tests::RawConnection;
-use odeon_tests::process::{ClusterProcess, Surroundings, Volume};
+use odeon_tests::process::{ClusterProcess, Infrastructure, Volume};
 
 use super::load::Load;
 use super::number;
@@ -42,7 +42,7 @@ const EVENTS: &[&str] = &[
 ];
 
 fn snapshot(runtime: &tokio::runtime::Runtime, cluster: &ClusterProcess) -> Snapshot {
-    let status = cluster.says(&["cluster", "status"]);
+    let status = cluster.run_json(&["cluster", "status"]);
     let term = status["quorum"]["leader_epoch"].as_u64();
     let topic = |name: &str| MetadataRequestTopic {
         name: Some(name.to_owned()),
@@ -80,19 +80,19 @@ fn full_load_causes_no_election_or_fencing() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let seconds = number("ODEON_STEADY_SECONDS", 8);
     let blocks = number("ODEON_STEADY_BLOCKS", 0) == 1;
-    let surroundings = Surroundings {
+    let infrastructure = Infrastructure {
         volume: match blocks {
             true => Volume::Blockable(4_000),
             false => Volume::Shared,
         },
-        ..Surroundings::SHARED
+        ..Infrastructure::SHARED
     };
     let settings = [
         ("min.insync.replicas", "2"),
         ("log.retention.check.interval.ms", "1000"),
         ("log.initial.task.delay.ms", "1000"),
     ];
-    let cluster = ClusterProcess::start_in(surroundings, 3, &settings);
+    let cluster = ClusterProcess::start_in(infrastructure, 3, &settings);
     let mut cluster = cluster.expect("this machine allows no volumes whose writes block");
     let shape = serde_json::json!({
         "bootstrap": cluster.bootstrap(),
@@ -109,7 +109,7 @@ fn full_load_causes_no_election_or_fencing() {
     assert!(has_read, "nothing is read");
     // The summary of ISR changes at info level is delayed.
     let logger = "odeon_actors_partition::partition::leader::actor::insync";
-    cluster.says(&["cluster", "log-level", "debug", "--logger", logger]);
+    cluster.run_json(&["cluster", "log-level", "debug", "--logger", logger]);
     let before = snapshot(&runtime, &cluster);
     let (begun, mut printed_at) = (Instant::now(), Instant::now());
     let mut blocked = 0;

@@ -5,7 +5,7 @@ use odeon_model::ErrorCode;
 use odeon_protocol::messages::UpdateFeaturesRequest;
 use odeon_protocol::messages::update_features_request::FeatureUpdateKey;
 use odeon_tests::RawConnection;
-use odeon_tests::process::{NodeProcess, binary, says};
+use odeon_tests::process::{NodeProcess, binary, run_json};
 use tokio::runtime::Runtime;
 
 use super::kills::acked_beyond;
@@ -93,7 +93,7 @@ async fn reassignments_continue_through_a_rolling_upgrade() {
     const RECORDS: usize = 100;
     let mut cluster = start_released_cluster(Release::FIRST);
     let at = &cluster.bootstrap();
-    let run = |command: &str| says(at, &Vec::from_iter(command.split(' '))).unwrap();
+    let run = |command: &str| run_json(at, &Vec::from_iter(command.split(' '))).unwrap();
     let client = connect(&cluster).await;
     let producer = client.producer(Default::default()).unwrap();
     let value = |number: usize| format!("{number:05}").repeat(20_000);
@@ -142,7 +142,7 @@ async fn queues_are_enabled_only_after_every_node_is_upgraded() {
     let mut cluster = start_released_cluster(Release::FIRST);
     let at = &cluster.bootstrap();
     until_in_sync(&cluster);
-    cluster.says(&["topic", "create", "jobs", "--partitions", "3"]);
+    cluster.run_json(&["topic", "create", "jobs", "--partitions", "3"]);
     fill_queue(at);
     let level = FeatureUpdateKey {
         feature: "share.version".to_owned(),
@@ -162,10 +162,10 @@ async fn queues_are_enabled_only_after_every_node_is_upgraded() {
     }
     let reset: Vec<_> =
         "group reset-offsets workers -t jobs --to 0 --share --execute".split(' ').collect();
-    let error = says(at, &reset).unwrap_err();
+    let error = run_json(at, &reset).unwrap_err();
     assert!(error.contains("odeon cluster upgrade"), "{error}");
 
-    let raised = cluster.says(&["cluster", "upgrade"]).to_string();
+    let raised = cluster.run_json(&["cluster", "upgrade"]).to_string();
     assert!(raised.contains("share.version") && raised.contains("streams.version"), "{raised}");
     until_in_sync(&cluster);
     work(at, 10, &[2, 7]).await;

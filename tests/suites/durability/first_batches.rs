@@ -1,16 +1,16 @@
 //! A producer's batches stay in order in a partition that has no state for the producer.
 
 use odeon_model::{ErrorCode, NodeId};
-use odeon_tests::cluster::ops::{Tried, Trouble};
+use odeon_tests::cluster::ops::{AttemptError, AttemptResult};
 use odeon_tests::records::batch_of;
 use odeon_tests::{ClusterBuilder, TestCluster};
 
 use super::{delete_topic, orders_on, pass, simulate};
 
-const RETRY: Tried<i64> = Err(Trouble::Code(ErrorCode::NotLeaderOrFollower));
+const RETRY: AttemptResult<i64> = Err(AttemptError::Code(ErrorCode::NotLeaderOrFollower));
 
 /// Sends a batch whose value is its sequence number.
-async fn send(cluster: &TestCluster, to: NodeId, sequence: i32) -> Tried<i64> {
+async fn send(cluster: &TestCluster, to: NodeId, sequence: i32) -> AttemptResult<i64> {
     let batch = batch_of((7, 0, sequence), &[&sequence.to_string()]);
     cluster.client("producer").produce(to, "orders", 0, batch).await
 }

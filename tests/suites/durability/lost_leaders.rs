@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use odeon_model::{ErrorCode, NodeId};
 use odeon_tests::cluster::TestTopic;
-use odeon_tests::cluster::ops::{Tried, Trouble};
+use odeon_tests::cluster::ops::{AttemptError, AttemptResult};
 use odeon_tests::{ClusterBuilder, TestCluster, records};
 
 use super::{eventually, simulate};
 
 /// The I/O timeout, a probe interval, an election and a session, in seconds.
 const HANG_DETECTED: u64 = 7;
-const NOT_LEADER: Tried<()> = Err(Trouble::Code(ErrorCode::NotLeaderOrFollower));
+const NOT_LEADER: AttemptResult<()> = Err(AttemptError::Code(ErrorCode::NotLeaderOrFollower));
 
 fn three() -> ClusterBuilder {
     ClusterBuilder::new(3).set("odeon.log.dir.io.timeout.ms", "2500")
@@ -49,13 +49,13 @@ fn nodes(cluster: &TestCluster) -> [NodeId; 3] {
     [controller, controller % 3 + 1, (controller + 1) % 3 + 1]
 }
 
-async fn read(cluster: &TestCluster, node: NodeId, topic: &str) -> Tried<()> {
+async fn read(cluster: &TestCluster, node: NodeId, topic: &str) -> AttemptResult<()> {
     let (records, _) = cluster.client("reader").fetch(node, topic, 0, 0, 0).await?;
     assert_eq!(records[0].1, "a");
     Ok(())
 }
 
-async fn write(cluster: &TestCluster, node: NodeId, topic: &str) -> Tried<()> {
+async fn write(cluster: &TestCluster, node: NodeId, topic: &str) -> AttemptResult<()> {
     cluster.client("writer").produce(node, topic, 0, records::batch(1_000, &["b"])).await.map(drop)
 }
 
@@ -176,9 +176,9 @@ fn a_broker_that_is_cut_off_from_the_controller_or_from_all_stops_posing_as_lead
             );
             assert!(metadata.brokers.iter().all(|one| one.node_id != old));
             let found = client.find_coordinator(old, &group).await;
-            assert_eq!(found, Err(Trouble::Code(ErrorCode::CoordinatorNotAvailable)));
+            assert_eq!(found, Err(AttemptError::Code(ErrorCode::CoordinatorNotAvailable)));
             let committed = client.commit(old, &group, None, ("orders", 0, 1)).await;
-            assert_eq!(committed, Err(Trouble::Code(ErrorCode::NotCoordinator)));
+            assert_eq!(committed, Err(AttemptError::Code(ErrorCode::NotCoordinator)));
             cluster.heal();
             assert_resumes(&cluster, old).await;
         });

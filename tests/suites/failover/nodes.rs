@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use odeon_launcher::{NodeFiles, Process, send_signal};
-use odeon_tests::process::{CLIENTS, ClusterProcess, Surroundings, Volume};
+use odeon_tests::process::{CLIENTS, ClusterProcess, Infrastructure, Volume};
 
 /// A fault of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,9 +78,9 @@ impl Nodes {
         let Some(addresses) = get("ODEON_FAILOVER_ADDRESSES") else {
             // Failover at the defaults of three nodes.
             let settings = [("min.insync.replicas", "2")];
-            let surroundings =
-                Surroundings { network: fault == Fault::Cut, volume: Volume::Shared };
-            let nodes = ClusterProcess::start_in(surroundings, 3, &settings);
+            let infrastructure =
+                Infrastructure { network: fault == Fault::Cut, volume: Volume::Shared };
+            let nodes = ClusterProcess::start_in(infrastructure, 3, &settings);
             return Self::Ours(nodes.expect("networks of their own"));
         };
         let addresses = addresses.split(',').map(|one| one.parse().expect("an address"));

@@ -9,7 +9,7 @@ use odeon_protocol::messages::{
     fetch_request,
 };
 use odeon_tests::node::produce_request;
-use odeon_tests::raw::{ANSWER_LIMIT, Reply};
+use odeon_tests::raw::{RESPONSE_TIMEOUT, Reply};
 use odeon_tests::records::batch;
 use odeon_tests::{NodeBuilder, RawConnection, TestNode, frame_of};
 use tokio::io::AsyncReadExt;
@@ -317,7 +317,7 @@ async fn a_client_that_does_not_read_stalls_no_other_and_is_disconnected() {
     // The bytes in flight still arrive, but the stream ends before all responses.
     let mut stream = slow.into_stream();
     let mut rest = Vec::new();
-    let read = tokio::time::timeout(ANSWER_LIMIT, stream.read_to_end(&mut rest)).await;
+    let read = tokio::time::timeout(RESPONSE_TIMEOUT, stream.read_to_end(&mut rest)).await;
     assert!(read.is_ok(), "the end comes");
     assert!(rest.len() < 20 * 7 * 900_000);
     node.stop().await;

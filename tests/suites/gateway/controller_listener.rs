@@ -9,7 +9,7 @@ use odeon_model::ErrorCode;
 use odeon_protocol::ApiKey;
 use odeon_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest, MetadataRequest};
 use odeon_tests::process::free_port_pairs;
-use odeon_tests::raw::{ANSWER_LIMIT, Reply};
+use odeon_tests::raw::{RESPONSE_TIMEOUT, Reply};
 use odeon_tests::{NodeBuilder, RawConnection, TestNode};
 
 use super::samples::{self, MISSING, TOPIC, World};
@@ -61,7 +61,7 @@ async fn advertised_apis_get_a_response_and_all_others_close_the_connection() {
     for sample in samples::all(&world).iter().filter(|sample| sample.label == "sensible") {
         let mut connection = connect(&node).await;
         connection.send_bytes(&sample.frame).await;
-        match (connection.receive(ANSWER_LIMIT).await, advertised.contains(&sample.key)) {
+        match (connection.receive(RESPONSE_TIMEOUT).await, advertised.contains(&sample.key)) {
             (Reply::Frame(frame), true) => {
                 assert_eq!((sample.decode)(frame, sample.version).err(), None, "{sample}");
             }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use odeon_protocol::ApiKey;
 use odeon_protocol::messages::ApiVersionsRequest;
 use odeon_tests::TestNode;
-use odeon_tests::raw::{ANSWER_LIMIT, Reply};
+use odeon_tests::raw::{RESPONSE_TIMEOUT, Reply};
 
 use super::samples::{self, World};
 
@@ -21,7 +21,7 @@ async fn every_request_gets_a_response_in_its_own_version() {
     for sample in samples::all(&world) {
         sent.entry(sample.key).or_default().insert(sample.version);
         connection.send_bytes(&sample.frame).await;
-        let problem = match connection.receive(ANSWER_LIMIT).await {
+        let problem = match connection.receive(RESPONSE_TIMEOUT).await {
             Reply::Frame(frame) => (sample.decode)(frame, sample.version).err(),
             other => {
                 connection = node.connect().await;

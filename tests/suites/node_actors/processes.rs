@@ -99,7 +99,7 @@ impl Services {
 
     fn until_healthy(&self) {
         let line = ["cluster", "health", "--wait=100s", "--ignore=disk_almost_full"];
-        odeon_tests::process::says(&self.list, &line).unwrap();
+        odeon_tests::process::run_json(&self.list, &line).unwrap();
     }
 }
 

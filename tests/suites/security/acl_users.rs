@@ -8,7 +8,7 @@ use odeon_protocol::messages as m;
 use odeon_sasl::jaas::PLAIN_MODULE;
 use odeon_sasl::scram::ScramHash;
 use odeon_tests::node::find_coordinator;
-use odeon_tests::raw::ANSWER_LIMIT;
+use odeon_tests::raw::RESPONSE_TIMEOUT;
 use odeon_tests::{NodeBuilder, RawConnection, TestNode};
 use tempfile::TempDir;
 
@@ -163,6 +163,6 @@ async fn a_controller_allows_nothing_until_it_has_loaded_the_acls() {
             }
         }
     };
-    tokio::time::timeout(ANSWER_LIMIT, until_loaded).await.unwrap();
+    tokio::time::timeout(RESPONSE_TIMEOUT, until_loaded).await.unwrap();
     node.stop().await;
 }

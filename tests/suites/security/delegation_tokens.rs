@@ -163,7 +163,7 @@ async fn the_controller_removes_expired_tokens() {
     assert_eq!(create(&mut as_user(&node, "alice").await, "").await.error_code, 0);
     let mut image = node.node.handle().image.clone();
     let removed = image.wait_for(|image| image.delegation_tokens().count() == 0);
-    tokio::time::timeout(odeon_tests::raw::ANSWER_LIMIT, removed).await.unwrap().unwrap();
+    tokio::time::timeout(odeon_tests::raw::RESPONSE_TIMEOUT, removed).await.unwrap().unwrap();
     node.stop().await;
 }
 

@@ -221,7 +221,7 @@ async fn the_last_good_key_set_outlasts_failed_refreshes() {
     // The same key id with another key: only a scheduled refresh notices.
     provider.set("200 OK", &Signer::new("one").key_set());
     let revoked = async { while is_accepted(&node, &token).await {} };
-    tokio::time::timeout(odeon_tests::raw::ANSWER_LIMIT, revoked).await.unwrap();
+    tokio::time::timeout(odeon_tests::raw::RESPONSE_TIMEOUT, revoked).await.unwrap();
     node.stop().await;
 }
 

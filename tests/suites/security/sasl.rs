@@ -13,7 +13,7 @@ use odeon_model::ErrorCode;
 use odeon_protocol::{ApiKey, messages as m};
 use odeon_sasl::scram::ScramHash::Sha512;
 use odeon_tests::RawConnection;
-use odeon_tests::raw::{ANSWER_LIMIT, Reply};
+use odeon_tests::raw::{RESPONSE_TIMEOUT, Reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::login::*;
@@ -118,7 +118,7 @@ async fn after_a_version_0_handshake_messages_are_bare_frames() {
         connection
             .send_bytes(&[&(message.len() as u32).to_be_bytes(), message.as_bytes()].concat())
             .await;
-        assert_eq!(connection.receive(ANSWER_LIMIT).await, expected);
+        assert_eq!(connection.receive(RESPONSE_TIMEOUT).await, expected);
         if expected != Reply::Closed {
             assert_eq!(witness.principal(&mut connection).await, "User:alice");
         }

@@ -34,7 +34,7 @@ pub async fn populate(cluster: &ClusterProcess, client: &Client) {
     let tiered = "history -c remote.storage.enable=true -c internal.segment.bytes=120 -c local.retention.bytes=1";
     for topic in [tiered, "jobs"] {
         let create = format!("topic create {topic} --partitions=1 --replication-factor=3");
-        cluster.says(&create.split(' ').collect::<Vec<_>>());
+        cluster.run_json(&create.split(' ').collect::<Vec<_>>());
     }
     fill_queue(&cluster.bootstrap());
     work(&cluster.bootstrap(), 10, &[2, 7]).await;
@@ -55,7 +55,7 @@ async fn append_history(cluster: &ClusterProcess, client: &Client, range: std::o
         producer.send(record).await.unwrap();
     }
     eventually("the deletion of local segments", async || {
-        let topics = cluster.says(&["topic", "describe", "history"]);
+        let topics = cluster.run_json(&["topic", "describe", "history"]);
         let start = topics[0]["partitions"][0]["tiered"]["local_start_offset"].as_u64()?;
         (start + 1 >= range.end as u64).then_some(())
     })

@@ -38,8 +38,8 @@ pub async fn populate(cluster: &ClusterProcess, client: &Client) {
     let admin = client.admin();
     let added = admin.set_scram_password("alice", ScramHash::Sha512, "sample", 4096);
     added.await.unwrap();
-    cluster.says(&["acl", "add", "alice", "write", "topic:orders"]);
-    cluster.says(&["topic", "create", "lines", "--partitions=1", "--replication-factor=3"]);
+    cluster.run_json(&["acl", "add", "alice", "write", "topic:orders"]);
+    cluster.run_json(&["topic", "create", "lines", "--partitions=1", "--replication-factor=3"]);
     let create = "connector create reader --class FileStreamSource --set file=in.txt --set topic=lines --timeout 90";
     let url = cluster.nodes()[0].ready()["connect"].as_str().unwrap();
     run(Command::new(binary()).args(create.split(' ')).args(["--url", url]));
@@ -52,7 +52,7 @@ pub async fn check(cluster: &ClusterProcess, client: &Client) {
     let users: Vec<_> =
         users.iter().map(|user| (&*user.user, user.hash, user.iterations)).collect();
     assert_eq!(users, [("alice", ScramHash::Sha512, 4096)]);
-    let acls = cluster.says(&["acl", "list"]).to_string();
+    let acls = cluster.run_json(&["acl", "list"]).to_string();
     assert!(acls.contains("User:alice") && acls.contains("orders"), "{acls}");
     append_input(cluster, &LINES[2..]);
     assert_copied(client, &LINES).await;

@@ -97,7 +97,7 @@ pub async fn controller(world: &World) {
         heal_later(world, 3_000);
     }
     let topic = world.setup.topics[0].name;
-    let mut client = world.cluster.client("operator").answers_within(DEADLINE);
+    let mut client = world.cluster.client("operator").with_request_timeout(DEADLINE);
     let value = (60_000 + world.rng.below(60_000)).to_string();
     let set = client.set_topic_config(leader, topic, "max.message.bytes", &value);
     if set.await.is_err() || !world.cluster.is_on(leader) {

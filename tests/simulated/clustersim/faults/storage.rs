@@ -172,7 +172,7 @@ pub async fn move_between_directories(world: &World, id: NodeId) {
         }],
         ..Default::default()
     };
-    let mut client = world.cluster.client("mover").answers_within(DEADLINE);
+    let mut client = world.cluster.client("mover").with_request_timeout(DEADLINE);
     if let Ok(response) = client.call(id, 2, &request).await {
         let results = response.results.iter().flat_map(|topic| &topic.partitions);
         world.known().counts.moves +=
@@ -196,7 +196,7 @@ pub async fn hang(world: &World) -> Result<(), String> {
             && partition.is_some_and(|one| one.leader == victim && one.isr.len() > 1)
     };
     let deadline = world.clock.monotonic() + HANG_TIMEOUT;
-    let mut client = cluster.client("operator").answers_within(DEADLINE);
+    let mut client = cluster.client("operator").with_request_timeout(DEADLINE);
     loop {
         world.clock.sleep(Duration::from_secs(1)).await;
         let (via, value) = (

@@ -37,7 +37,7 @@ struct Member {
 pub(super) async fn run_member(world: World, number: usize) {
     let name = format!("ship-{number}");
     world.known().progresses(&name);
-    let mut client = world.cluster.client(&name).answers_within(REQUEST_TIMEOUT);
+    let mut client = world.cluster.client(&name).with_request_timeout(REQUEST_TIMEOUT);
     let mut incarnations = 0;
     while !world.is_over() {
         incarnations += 1;

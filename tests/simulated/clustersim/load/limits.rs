@@ -1,7 +1,7 @@
 //! Brings a cluster to its limits. The clients that already exist must continue.
 
 use odeon_model::ErrorCode;
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 
 use crate::clustersim::World;
 use crate::clustersim::random::Choose;
@@ -35,7 +35,7 @@ pub async fn reach(world: &World) -> Result<(), String> {
             continue;
         };
         match client.commit(coordinator, &group, None, (world.setup.topics[0].name, 0, 0)).await {
-            Err(Trouble::Code(ErrorCode::PolicyViolation)) => rejections += 1,
+            Err(AttemptError::Code(ErrorCode::PolicyViolation)) => rejections += 1,
             _ => rejections = 0,
         }
         if rejections == REJECTIONS {

@@ -42,7 +42,7 @@ pub(super) fn departure(world: &World) -> Option<Departure> {
 pub(super) async fn run_member(world: World, number: usize) {
     let name = format!("member-{number}");
     world.known().progresses(&name);
-    let mut client = world.cluster.client(&name).answers_within(REQUEST_TIMEOUT * 3);
+    let mut client = world.cluster.client(&name).with_request_timeout(REQUEST_TIMEOUT * 3);
     let mut id = String::new();
     while !world.is_over() {
         world.pause(500).await;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use odeon_kernel::{Clock, TaskGuard};
 use odeon_model::{ErrorCode, NodeId};
 use odeon_tests::ClusterClient;
-use odeon_tests::cluster::ops::Trouble;
+use odeon_tests::cluster::ops::AttemptError;
 use odeon_tests::records::{headers, is_intact};
 
 use super::{REQUEST_TIMEOUT, any_node};
@@ -70,7 +70,7 @@ impl Session {
         Self {
             world: world.clone(),
             place,
-            client: client.answers_within(REQUEST_TIMEOUT),
+            client: client.with_request_timeout(REQUEST_TIMEOUT),
             leader: None,
             history: None,
         }
@@ -169,7 +169,7 @@ impl Session {
                     world.announce_ack(leader, &place);
                     return true;
                 }
-                Err(Trouble::Code(
+                Err(AttemptError::Code(
                     code @ (ErrorCode::OutOfOrderSequenceNumber
                     | ErrorCode::InvalidProducerEpoch
                     | ErrorCode::DuplicateSequenceNumber
@@ -200,7 +200,7 @@ impl Session {
         if self.history.replace(history) != Some(history) {
             return Some(0);
         }
-        if response == Err(Trouble::Code(ErrorCode::OffsetOutOfRange)) {
+        if response == Err(AttemptError::Code(ErrorCode::OffsetOutOfRange)) {
             let start = world.cluster.log(leader, &place.0, place.1)?.view().log_start();
             if start <= from {
                 world.known().wrong(format!(

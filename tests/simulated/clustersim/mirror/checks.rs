@@ -166,7 +166,7 @@ impl World {
         let (coordinator, _) =
             self.pair.target.leader_of("__consumer_offsets", 0).filter(|(id, _)| *id > 0)?;
         let mut client =
-            self.pair.target.client("monitor").answers_within(Duration::from_millis(500));
+            self.pair.target.client("monitor").with_request_timeout(Duration::from_millis(500));
         let position = client.committed(coordinator, GROUP, ORDERS.0, ORDERS.1).await.ok()?;
         if position >= 0 {
             self.observe();

@@ -217,7 +217,7 @@ impl Standby {
     /// Writes a few keys and some tombstones. Failed writes are not repeated.
     async fn produce(&self, end: Duration) {
         let source = &self.pair.source;
-        let mut client = source.client("producer").answers_within(SECOND);
+        let mut client = source.client("producer").with_request_timeout(SECOND);
         while self.clock.monotonic() < end {
             self.pause(400).await;
             let (topic, index) = (self.rng.one_of(&PLAIN), self.rng.one_of(&[0, 0, 0, 0, 1, 2]));

@@ -11,7 +11,7 @@ use odeon_model::ErrorCode::{
 use odeon_model::acl::AclFilter;
 use odeon_protocol::ApiKey;
 use odeon_protocol::messages::ApiVersionsRequest;
-use odeon_tests::raw::{ANSWER_LIMIT, Reply};
+use odeon_tests::raw::{RESPONSE_TIMEOUT, Reply};
 
 use crate::gateway::samples::{self, GROUP, Sample, TOPIC, World};
 use crate::security::acls::{allow_everything, with_acls};
@@ -149,7 +149,7 @@ async fn every_api_in_every_version_rejects_a_user_without_rights() {
             panic!("{} has no row", sample.key.name());
         };
         connection.send_bytes(&sample.frame).await;
-        let Reply::Frame(frame) = connection.receive(ANSWER_LIMIT).await else {
+        let Reply::Frame(frame) = connection.receive(RESPONSE_TIMEOUT).await else {
             panic!("{sample}: no response");
         };
         let response = (sample.decode)(frame, sample.version).unwrap();

@@ -8,7 +8,7 @@ use odeon_kernel::Clock;
 use odeon_kernel::locks::lock;
 use odeon_model::ErrorCode;
 use odeon_tests::ClusterClient;
-use odeon_tests::cluster::ops::{Tried, Trouble};
+use odeon_tests::cluster::ops::{AttemptError, AttemptResult};
 
 use super::super::TOPIC;
 use super::World;
@@ -34,7 +34,7 @@ impl Site {
         client: &mut ClusterClient,
         ledger: &Mutex<Ledger>,
         from: usize,
-    ) -> Tried<usize> {
+    ) -> AttemptResult<usize> {
         let leader = self.topic.leader(0).await;
         let (found, _) = client.fetch(leader, TOPIC, 0, from as i64, 200).await?;
         self.world.state().counts.read += found.len() as u64;
@@ -63,7 +63,7 @@ impl Site {
             let from = self.world.rng.below(self.ledger().acknowledged as u64) as usize;
             let fetched = self.fetch(&mut client, &self.ledger, from).await;
             assert!(
-                fetched != Err(Trouble::Code(ErrorCode::OffsetOutOfRange))
+                fetched != Err(AttemptError::Code(ErrorCode::OffsetOutOfRange))
                     || from < self.first_kept(),
                 "cluster {} has dropped offset {from}, which has not expired: {}",
                 self.number,
