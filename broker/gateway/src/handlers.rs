@@ -147,32 +147,62 @@ pub mod update_features;
 #[path = "handlers/27_write_txn_markers.rs"]
 pub mod write_txn_markers;
 
+// The code that supports the handlers.
+#[path = "handlers/support/acls.rs"]
 mod acls;
+#[path = "handlers/support/audited.rs"]
 mod audited;
+#[path = "handlers/support/configs.rs"]
 pub mod configs;
+#[path = "handlers/support/controllers.rs"]
 mod controllers;
+#[path = "handlers/support/dead_letter_topic.rs"]
 mod dead_letter_topic;
+#[path = "handlers/support/delegation.rs"]
 mod delegation;
+#[path = "handlers/support/durable.rs"]
 mod durable;
+#[path = "handlers/support/failover_hold.rs"]
 mod failover_hold;
+#[path = "handlers/support/fetch_reader.rs"]
 mod fetch_reader;
+#[path = "handlers/support/groups.rs"]
 pub mod groups;
+#[path = "handlers/support/identity.rs"]
 mod identity;
+#[path = "handlers/support/loggers.rs"]
 mod loggers;
+#[path = "handlers/support/lookup.rs"]
 pub mod lookup;
+#[path = "handlers/support/mirror_writes.rs"]
 mod mirror_writes;
+#[path = "handlers/support/mutations.rs"]
 pub(crate) mod mutations;
+#[path = "handlers/support/node_problems.rs"]
+mod node_problems;
+#[path = "handlers/support/produce_limits.rs"]
 mod produce_limits;
+#[path = "handlers/support/produce_order.rs"]
 mod produce_order;
+#[path = "handlers/support/read.rs"]
 mod read;
+#[path = "handlers/support/repeats.rs"]
 mod repeats;
+#[path = "handlers/support/replica_selector.rs"]
 mod replica_selector;
+#[path = "handlers/support/restore.rs"]
 mod restore;
+#[path = "handlers/support/schema_validation.rs"]
 mod schema_validation;
+#[path = "handlers/support/share_groups.rs"]
 mod share_groups;
+#[path = "handlers/support/share_reading.rs"]
 mod share_reading;
+#[path = "handlers/support/share_request.rs"]
 mod share_request;
-mod store_failures;
+#[path = "handlers/support/transactions.rs"]
 pub mod transactions;
+#[path = "handlers/support/unverified.rs"]
 pub mod unverified;
+#[path = "handlers/support/voters.rs"]
 mod voters;

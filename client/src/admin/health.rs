@@ -13,8 +13,8 @@ use crate::{ClientError, Cluster};
 
 mod balancer;
 mod mirror;
+mod node_problems;
 mod problems;
-mod tiering;
 
 use problems::Observations;
 
@@ -317,7 +317,7 @@ impl Admin {
                 *dirs = Err(error.clone());
             }
         }
-        (log_dirs, tiering::problems(&failures))
+        (log_dirs, node_problems::problems(&failures))
     }
 
     async fn min_isr(

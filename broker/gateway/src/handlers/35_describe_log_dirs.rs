@@ -10,7 +10,7 @@
 //!
 //! Deviations: from version 2, a directory with lost records lists them in a tagged field of Odeon's own. The
 //! leader of a tiered partition reports its remote size and upload lag in another. A request with that tag gets only
-//! the failures of tiered storage and of users' actors, as `store_failures.rs` describes.
+//! the failures of tiered storage and of users' actors, as `support/node_problems.rs` describes.
 //! A request with a third tag gets only the Balancer's status.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ use odeon_protocol::messages::describe_log_dirs_response::{
 };
 use odeon_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
-use super::store_failures;
+use super::node_problems;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -62,7 +62,7 @@ pub async fn handle(
         return directories(context, request.topics).await;
     };
     let gateway = context.gateway.clone();
-    let failures = move || store_failures::describe(&gateway, &field);
+    let failures = move || node_problems::describe(&gateway, &field);
     DescribeLogDirsResponse {
         unknown_tagged_fields: Vec::from_iter(context.node().blocking.run(failures).await),
         ..Default::default()
