@@ -302,7 +302,7 @@ impl Admin {
         })
     }
 
-    /// Returns the log directories and the problems of tiered storage. A broker that reports only one of the two counts
+    /// Returns the log directories and the nodes' own problems. A broker that reports only one of the two counts
     /// as not responding.
     async fn storage_of(
         &self,
@@ -310,7 +310,7 @@ impl Admin {
         limit: Duration,
     ) -> (LogDirs, Vec<HealthProblem>) {
         let log_dirs = Box::pin(self.log_dirs_of(brokers.clone(), Some(&[]), limit));
-        let failures = Box::pin(self.store_failures(brokers, None, limit));
+        let failures = Box::pin(self.node_problems(brokers, None, limit));
         let (mut log_dirs, failures) = join(log_dirs, failures).await;
         for (node, dirs) in &mut log_dirs {
             if let (Ok(_), Some(Err(error))) = (&dirs, failures.get(node)) {

@@ -10,7 +10,7 @@
 //!
 //! Deviations: from version 2, a directory with lost records lists them in a tagged field of Odeon's own. The
 //! leader of a tiered partition reports its remote size and upload lag in another. A request with that tag gets only
-//! the failures of tiered storage and of users' actors, as `support/node_problems.rs` describes.
+//! the node's problems, as `support/node_problems.rs` describes.
 //! A request with a third tag gets only the Balancer's status.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,9 +62,9 @@ pub async fn handle(
         return directories(context, request.topics).await;
     };
     let gateway = context.gateway.clone();
-    let failures = move || node_problems::describe(&gateway, &field);
+    let problems = move || node_problems::describe(&gateway, &field);
     DescribeLogDirsResponse {
-        unknown_tagged_fields: Vec::from_iter(context.node().blocking.run(failures).await),
+        unknown_tagged_fields: Vec::from_iter(context.node().blocking.run(problems).await),
         ..Default::default()
     }
 }

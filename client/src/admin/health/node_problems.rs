@@ -1,5 +1,5 @@
-//! Collects the brokers' failures of tiered storage, of users' actors and of retry loops, and turns them into problems
-//! with a remedy.
+//! Collects the problems that nodes report about themselves, and adds a remedy to each: stalls, limits, and failures
+//! of tiered storage and of users' actors.
 //!
 //! The brokers select and group the failures, so a response grows only with the partitions that are affected. Apache
 //! Kafka and Odeon 0.1.1 ignore the request's tag, and report none.
@@ -33,7 +33,7 @@ const REPAIR: &str = "Repair the store or the access to it; the nodes retry by t
 
 /// A failure that a broker reports for some of the partitions that it leads, or for itself if there are none.
 #[derive(Debug, Deserialize)]
-pub(super) struct StoreFailure {
+pub(super) struct NodeProblem {
     /// The [name](ProblemKind::name) of a kind.
     kind: String,
     /// Equal for failures with the same cause.
@@ -47,7 +47,7 @@ pub(super) struct StoreFailure {
 }
 
 /// The failures of each broker, or why it did not report them.
-pub(super) type StoreFailures = BTreeMap<NodeId, Result<Vec<StoreFailure>, ClientError>>;
+pub(super) type NodeProblems = BTreeMap<NodeId, Result<Vec<NodeProblem>, ClientError>>;
 
 impl Admin {
     /// Returns the problems of tiered storage that [`health`](Self::health) finds, for one topic or for all, and the
@@ -60,7 +60,7 @@ impl Admin {
     ) -> Result<(Vec<HealthProblem>, Vec<ClientError>), ClientError> {
         let (cluster, _) = self.client.refresh(Some(&[]), false).await?;
         let brokers = cluster.brokers.keys().copied().collect();
-        let failures = self.store_failures(brokers, topic, limit).await;
+        let failures = self.node_problems(brokers, topic, limit).await;
         let mut problems = problems(&failures);
         problems.retain(|one| {
             !matches!(
@@ -72,25 +72,25 @@ impl Admin {
         Ok((problems, errors.collect()))
     }
 
-    pub(super) async fn store_failures(
+    pub(super) async fn node_problems(
         &self,
         brokers: Vec<NodeId>,
         topic: Option<&str>,
         limit: Duration,
-    ) -> StoreFailures {
+    ) -> NodeProblems {
         let mut requests = Vec::with_capacity(brokers.len());
         for broker in &brokers {
-            requests.push(self.store_failures_of(*broker, topic, limit));
+            requests.push(self.node_problems_of(*broker, topic, limit));
         }
         brokers.into_iter().zip(join_all(requests).await).collect()
     }
 
-    async fn store_failures_of(
+    async fn node_problems_of(
         &self,
         broker: NodeId,
         topic: Option<&str>,
         limit: Duration,
-    ) -> Result<Vec<StoreFailure>, ClientError> {
+    ) -> Result<Vec<NodeProblem>, ClientError> {
         let request = DescribeLogDirsRequest {
             topics: Some(Vec::new()),
             unknown_tagged_fields: vec![RawTaggedField {
@@ -127,13 +127,13 @@ struct Group<'a> {
     /// `None` for the causes after the first [`MAX_CAUSES`].
     signature: Option<&'a str>,
     /// The failure whose cause the message quotes, and its broker.
-    example: (NodeId, &'a StoreFailure),
+    example: (NodeId, &'a NodeProblem),
     nodes: BTreeSet<NodeId>,
     partitions: BTreeSet<TopicPartition>,
 }
 
 /// Returns the problems, worst first.
-pub(super) fn problems(failures: &StoreFailures) -> Vec<HealthProblem> {
+pub(super) fn problems(failures: &NodeProblems) -> Vec<HealthProblem> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     for (node, failures) in failures {
         for failure in failures.iter().flatten() {
@@ -152,7 +152,7 @@ pub(super) fn problems(failures: &StoreFailures) -> Vec<HealthProblem> {
 }
 
 /// Returns the index of a failure's group, which it adds if necessary.
-fn group_of<'a>(groups: &mut Vec<Group<'a>>, node: NodeId, failure: &'a StoreFailure) -> usize {
+fn group_of<'a>(groups: &mut Vec<Group<'a>>, node: NodeId, failure: &'a NodeProblem) -> usize {
     // A kind that a later release adds is still a problem.
     let mut kinds = ProblemKind::ALL.iter().copied();
     let kind =
@@ -244,12 +244,12 @@ mod tests {
 
     use super::*;
 
-    fn failure(kind: &str, cause: &str, partitions: &[PartitionId]) -> StoreFailure {
+    fn failure(kind: &str, cause: &str, partitions: &[PartitionId]) -> NodeProblem {
         let failure = json!({"kind": kind, "signature": cause, "cause": cause, "partitions": {"t": partitions}});
         serde_json::from_value(failure).unwrap()
     }
 
-    fn found<const N: usize>(failures: [(NodeId, Vec<StoreFailure>); N]) -> Vec<HealthProblem> {
+    fn found<const N: usize>(failures: [(NodeId, Vec<NodeProblem>); N]) -> Vec<HealthProblem> {
         problems(&failures.map(|(node, all)| (node, Ok(all))).into())
     }
 
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn each_kind_of_stall_is_a_problem_with_the_brokers_symptom_and_remedy() {
-        let stall = |index| StoreFailure {
+        let stall = |index| NodeProblem {
             remedy: format!("Repair {index}."),
             cause: "t-0: denied".to_owned(),
             ..failure("stalled", &format!("cannot do {index}"), &[])

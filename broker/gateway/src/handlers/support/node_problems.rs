@@ -1,5 +1,5 @@
-//! The failures of tiered storage, of users' actors and of retry loops, which `odeon cluster health` requests with a
-//! tagged field of DescribeLogDirs.
+//! A node's problems: stalls, limits, and failures of tiered storage and of users' actors. `odeon cluster health`
+//! requests them with [`tags::NODE_PROBLEMS`] in DescribeLogDirs.
 //!
 //! The request's field has a topic's name, or is empty for all topics. The response's field has a JSON array with one
 //! object for each kind and cause. The kinds are those of the client's `ProblemKind`, and [`SCHEMAS`].
