@@ -7,8 +7,12 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use odeon_model::{BalancerStatus, ErrorCode, NodeId, TopicPartition};
+use odeon_protocol::RawTaggedField;
+use odeon_protocol::messages::DescribeLogDirsRequest;
 
 use super::{Admin, LogDirs, QuorumState, RegisteredBroker};
+use crate::error::check;
+use crate::retry::to_the_end;
 use crate::{ClientError, Cluster};
 
 mod balancer;
@@ -318,6 +322,31 @@ impl Admin {
             }
         }
         (log_dirs, node_problems::problems(&failures))
+    }
+
+    /// Sends a DescribeLogDirs request with only a tagged field, and returns the response's field with the same tag.
+    async fn describe_tagged(
+        &self,
+        broker: NodeId,
+        field: RawTaggedField,
+        what: &str,
+        limit: Duration,
+    ) -> Result<Option<RawTaggedField>, ClientError> {
+        let tag = field.tag;
+        let request =
+            DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields: vec![field] };
+        let client = self.client.clone();
+        let call = async move {
+            let connection = client.broker(broker).await?;
+            // Earlier versions have no tagged fields.
+            if connection.version_up_to::<DescribeLogDirsRequest>(i16::MAX)? < 2 {
+                return Ok(Default::default());
+            }
+            connection.call(&request).await
+        };
+        let response = self.within(limit, || what.to_owned(), to_the_end(Box::pin(call))).await?;
+        check(|| format!("describe {what}"), response.error_code, None)?;
+        Ok(response.unknown_tagged_fields.into_iter().find(|field| field.tag == tag))
     }
 
     async fn min_isr(

@@ -8,13 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_model::{BalancerStatus, NodeId, tags};
 use odeon_protocol::RawTaggedField;
-use odeon_protocol::messages::DescribeLogDirsRequest;
 use serde::de::DeserializeOwned;
 
 use super::problems::{Observations, problem};
 use super::{HealthProblem, ProblemKind};
-use crate::error::check;
-use crate::retry::to_the_end;
 use crate::{Admin, ClientError, LogDir};
 
 /// How many brokers are asked, in case one is stopping or runs an older release.
@@ -63,27 +60,9 @@ impl Admin {
         broker: NodeId,
         limit: Duration,
     ) -> Result<Option<T>, ClientError> {
-        let request = DescribeLogDirsRequest {
-            topics: Some(Vec::new()),
-            unknown_tagged_fields: vec![RawTaggedField {
-                tag: tags::BALANCER,
-                value: Bytes::new(),
-            }],
-        };
-        let client = self.client.clone();
-        let call = async move {
-            let connection = client.broker(broker).await?;
-            // Earlier versions have no tagged fields.
-            if connection.version_up_to::<DescribeLogDirsRequest>(i16::MAX)? < 2 {
-                return Ok(Default::default());
-            }
-            connection.call(&request).await
-        };
-        let what = || "the Balancer".to_owned();
-        let response = self.within(limit, what, to_the_end(Box::pin(call))).await?;
-        check(|| format!("describe {}", what()), response.error_code, None)?;
-        let mut fields = response.unknown_tagged_fields.iter();
-        let Some(field) = fields.find(|field| field.tag == tags::BALANCER) else {
+        let request = RawTaggedField { tag: tags::BALANCER, value: Bytes::new() };
+        let Some(field) = self.describe_tagged(broker, request, "the Balancer", limit).await?
+        else {
             return Ok(None);
         };
         serde_json::from_slice(&field.value).map_err(|_| ClientError::Malformed {

@@ -12,13 +12,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use odeon_model::{NodeId, PartitionId, TopicPartition, tags};
 use odeon_protocol::RawTaggedField;
-use odeon_protocol::messages::DescribeLogDirsRequest;
 use serde::Deserialize;
 
 use super::problems::{list, problem, user_topics_first};
 use super::{HealthProblem, ProblemKind};
-use crate::error::check;
-use crate::retry::to_the_end;
 use crate::{Admin, ClientError};
 
 /// How many causes of one kind are problems of their own. One more problem has the partitions of all others.
@@ -91,27 +88,10 @@ impl Admin {
         topic: Option<&str>,
         limit: Duration,
     ) -> Result<Vec<NodeProblem>, ClientError> {
-        let request = DescribeLogDirsRequest {
-            topics: Some(Vec::new()),
-            unknown_tagged_fields: vec![RawTaggedField {
-                tag: tags::NODE_PROBLEMS,
-                value: Bytes::from(topic.unwrap_or_default().to_owned()),
-            }],
-        };
-        let client = self.client.clone();
-        let call = async move {
-            let connection = client.broker(broker).await?;
-            // Earlier versions have no tagged fields.
-            if connection.version_up_to::<DescribeLogDirsRequest>(i16::MAX)? < 2 {
-                return Ok(Default::default());
-            }
-            connection.call(&request).await
-        };
-        let what = || format!("the tiered partitions of broker {broker}");
-        let response = self.within(limit, what, to_the_end(Box::pin(call))).await?;
-        check(|| format!("describe {}", what()), response.error_code, None)?;
-        let mut fields = response.unknown_tagged_fields.iter();
-        let Some(field) = fields.find(|field| field.tag == tags::NODE_PROBLEMS) else {
+        let what = format!("the tiered partitions of broker {broker}");
+        let topic = Bytes::from(topic.unwrap_or_default().to_owned());
+        let request = RawTaggedField { tag: tags::NODE_PROBLEMS, value: topic };
+        let Some(field) = self.describe_tagged(broker, request, &what, limit).await? else {
             return Ok(Vec::new());
         };
         serde_json::from_slice(&field.value).map_err(|_| ClientError::Malformed {
