@@ -17,17 +17,15 @@ use odeon_model::{TopicPartition, Uuid};
 use crate::coordinator::Coordinator;
 use crate::{Client, ClientError};
 
-mod attention;
 mod classic;
 mod consumer;
 mod listener;
 mod standing;
 mod ties;
 
-pub(super) use attention::Attending;
-use attention::Attention;
 pub use listener::{Rebalance, RebalanceListener, Rebalanced};
-use standing::{Seat, Share, Standing};
+pub(super) use standing::Attending;
+use standing::{Attention, Seat, Share, Standing};
 pub(super) use ties::Ties;
 
 /// The rebalance protocol of a consumer group (`group.protocol`).

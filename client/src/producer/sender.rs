@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use odeon_kernel::Backoff;
 use odeon_model::{NodeId, TopicId, TopicPartition};
-use odeon_protocol::messages::{ProduceRequest, ProduceResponse};
+use odeon_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 use tokio::sync::mpsc;
 
 use super::batch::{Batch, Identity, Stamp};
@@ -20,15 +20,11 @@ use super::transaction::Ongoing;
 use super::{Acks, ProducerConfig, Shared, Target};
 use crate::client::found;
 use crate::connection::Connection;
+use crate::error::check;
 use crate::pool::Pool;
 use crate::{Client, ClientError};
 
-mod expiry;
-mod identity;
 mod verdict;
-
-use expiry::Obstacles;
-use identity::Identification;
 
 /// The result of background work.
 enum Event {
@@ -53,6 +49,34 @@ struct Node {
     in_flight: usize,
     not_before: Duration,
     backoff: Backoff,
+}
+
+/// The source and state of the producer id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Identification {
+    /// Idempotence is off.
+    Unused,
+    /// The open transaction provides it.
+    OfTransaction,
+    /// It must be requested at this time.
+    Wanted(Duration),
+    /// InitProducerId is in flight.
+    Asked,
+    /// It is in use.
+    Have(Identity),
+    /// It is replaced once nothing is in flight.
+    Leaving,
+}
+
+/// The failures that currently keep batches from being sent.
+#[derive(Debug, Default)]
+struct Obstacles {
+    /// Why the producer has no producer id.
+    identity: Option<ClientError>,
+    /// Why the last metadata refresh did not find a topic.
+    topics: HashMap<Arc<str>, ClientError>,
+    /// Why there is no connection to a broker.
+    brokers: HashMap<NodeId, ClientError>,
 }
 
 /// The state of the task.
@@ -405,6 +429,137 @@ impl Sender {
             }
         }
     }
+
+    /// The identity for the next batches. The outer `None` means that nothing may be sent now.
+    fn identity(&self) -> Option<Option<Identity>> {
+        match self.identification {
+            Identification::Unused => Some(None),
+            Identification::Have(identity) => Some(Some(identity)),
+            Identification::OfTransaction => {
+                let accumulator = self.shared.lock();
+                let transaction = accumulator.transaction.as_ref()?;
+                Some(Some(transaction.identity))
+            }
+            _ => None,
+        }
+    }
+
+    /// Something was sent, and may have made the coordinator begin the transaction.
+    fn begin_transaction(&self) {
+        if let Some(transaction) = &mut self.shared.lock().transaction {
+            transaction.is_begun = true;
+        }
+    }
+
+    /// Abandons the producer id. The broker may have seen sequence numbers that are not sent again, or may wait for
+    /// them, so later batches need new ones. A transaction gets them when it is aborted.
+    fn leave_identity(&mut self) {
+        if let Identification::Have(_) = self.identification {
+            self.identification = Identification::Leaving;
+        }
+    }
+
+    /// Requests a producer id if one is needed. Returns when to do so, if that is later.
+    fn care_for_identity(&mut self, now: Duration) -> Option<Duration> {
+        if self.identification == Identification::Leaving {
+            let mut accumulator = self.shared.lock();
+            if !accumulator.nothing_in_flight() {
+                return None;
+            }
+            accumulator.restart_sequences();
+            self.identification = Identification::Wanted(now);
+        }
+        let Identification::Wanted(at) = self.identification else {
+            return None;
+        };
+        if !self.shared.lock().has_queued() {
+            return None;
+        }
+        if at > now {
+            return Some(at);
+        }
+        self.identification = Identification::Asked;
+        let (client, events) = (self.client.clone(), self.events_in.clone());
+        odeon_kernel::spawn(async move {
+            let _ = events.send(Event::Identified(identify(&client).await));
+        });
+        None
+    }
+
+    fn identified(&mut self, result: Result<Identity, ClientError>) {
+        self.obstacles.identity = result.as_ref().err().cloned();
+        self.identification = match result {
+            Ok(identity) => Identification::Have(identity),
+            Err(error) => {
+                let client_id = &self.client.config().client_id;
+                tracing::debug!(%error, client_id, "producer failed to get a producer id");
+                self.shared.lock().last_error = Some(error.to_string());
+                // An unreachable broker or an unavailable token may be temporary.
+                if !error.is_retriable() && error.code().is_some() {
+                    self.shared.lock().give_up_queued(&error);
+                }
+                Identification::Wanted(self.now() + self.client.config().retry_backoff_max)
+            }
+        };
+    }
+
+    fn expire(&mut self, now: Duration) {
+        let expired = self.shared.lock().expire(now, &self.shared.rules);
+        for batch in expired {
+            let error = ClientError::Expired {
+                partition: batch.partition.clone(),
+                timeout_ms: self.config.delivery_timeout.as_millis(),
+                last: self.last_cause(&batch, now),
+            };
+            self.give_up(batch, error);
+        }
+    }
+
+    /// What keeps a batch from being sent now, or else the error of its last attempt.
+    fn last_cause(&self, batch: &Batch, now: Duration) -> Option<String> {
+        let (cluster, obstacles) = (self.client.cluster(), &self.obstacles);
+        let partition = cluster.last_known_partition(&batch.partition);
+        let leader =
+            cluster.leader(&batch.partition.topic, batch.partition.partition).map(|(id, _)| id);
+        let obstacle = obstacles.identity.as_ref().or_else(|| match leader {
+            Some(leader) => obstacles.brokers.get(&leader),
+            // A failed connection makes the producer forget the leader.
+            None => obstacles.topics.get(&batch.partition.topic).or_else(|| {
+                partition?.replicas.iter().find_map(|replica| obstacles.brokers.get(replica))
+            }),
+        });
+        if let Some(cause) = obstacle.map(ToString::to_string).or_else(|| batch.last_error.clone())
+        {
+            return Some(cause);
+        }
+        let Some(leader) = leader else {
+            return Some(ClientError::NoLeader(batch.partition.clone()).to_string());
+        };
+        let connection = self.nodes.get(&leader).and_then(|node| node.connection.as_ref());
+        match connection.is_some_and(|connection| connection.throttled_until() > now) {
+            true => Some(format!("broker {leader} throttles this client, which exceeds a quota")),
+            // The batch waited behind others.
+            false => self.shared.lock().last_error.clone(),
+        }
+    }
+}
+
+async fn identify(client: &Client) -> Result<Identity, ClientError> {
+    let request = InitProducerIdRequest {
+        transactional_id: None,
+        transaction_timeout_ms: i32::MAX,
+        producer_id: -1,
+        producer_epoch: -1,
+        ..Default::default()
+    };
+    let response = client.call_any(&request).await?;
+    let what = || "request a producer id".to_owned();
+    check(what, response.error_code, None)?;
+    Ok(Identity {
+        producer_id: response.producer_id,
+        epoch: response.producer_epoch,
+        transactions: None,
+    })
 }
 
 fn earlier(a: Option<Duration>, b: Option<Duration>) -> Option<Duration> {

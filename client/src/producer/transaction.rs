@@ -13,18 +13,18 @@
 //! Source: KIP-98, KIP-360, KIP-447, KIP-890;
 //! `org.apache.kafka.clients.producer.internals.TransactionManager`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_model::{ErrorCode, Offset, TopicPartition};
 
 use super::batch::{Identity, TransactionVersion};
-use super::{Delivery, Producer, ProducerConfig, Record, RecordMetadata};
+use super::{Deliveries, Delivery, Producer, ProducerConfig, Record, RecordMetadata, RecordRef};
 use crate::committed::{CommittedOffset, Offsets};
 use crate::coordinator::{Coordinated, Coordinator};
 use crate::{Client, ClientError, GroupMetadata};
 
-mod bulk;
 mod ongoing;
 mod requests;
 
@@ -417,6 +417,39 @@ impl Transaction<'_> {
     /// [`ClientError::ProducerFenced`], or the coordinator does not respond in time.
     pub async fn abort(self) -> Result<(), ClientError> {
         self.owner.settle().await
+    }
+
+    /// Enqueues records for one partition, like [`Producer::enqueue_all`](crate::Producer::enqueue_all).
+    ///
+    /// # Errors
+    /// As [`Transaction::send`].
+    pub async fn enqueue_all<'a>(
+        &self,
+        partition: &TopicPartition,
+        records: impl IntoIterator<Item = RecordRef<'a>>,
+    ) -> Result<Deliveries, ClientError> {
+        let (owner, mut records) = (&*self.owner, records.into_iter().peekable());
+        let enqueue = async {
+            owner.producer.check_exists(partition).await?;
+            owner.add_partition(partition.clone()).await?;
+            owner.producer.append_all(partition, &mut records).await
+        };
+        owner.surely(enqueue).await
+    }
+
+    /// As [`send_offsets`](Self::send_offsets), with a leader epoch and metadata for each offset.
+    ///
+    /// # Errors
+    /// As `send_offsets`.
+    pub async fn send_offsets_with_metadata(
+        &self,
+        group: &GroupMetadata,
+        offsets: BTreeMap<TopicPartition, CommittedOffset>,
+    ) -> Result<(), ClientError> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        self.owner.surely(self.owner.send_offsets(group, offsets)).await
     }
 }
 

@@ -15,8 +15,6 @@ use super::session::{FINAL_EPOCH, InFlight, Lock, Partitions, Request, Session};
 use super::{AcquiredRecord, LockId, Outcome, PartitionKey, QueueConfig, TICK};
 use crate::ClientError;
 
-mod pool;
-
 /// How long a fetch waits if its session has no locks, so that it can delay no acknowledgement.
 const IDLE_WAIT: Duration = Duration::from_millis(500);
 /// How long a prefetch waits. The partition may be at its limit of locks until the next acknowledgements.
@@ -357,6 +355,56 @@ impl State {
             self.error = Some(error.clone());
         }
         self.fetch_failure = Some(error);
+    }
+
+    /// Renews a lock until its record is acknowledged. Returns `false` if the lock is lost.
+    pub(crate) fn hold(&mut self, id: LockId, now: Duration) -> bool {
+        let lock = self.lock(id).filter(|lock| now < lock.expires_at);
+        lock.map(|lock| lock.taken_at = Some(Duration::MAX)).is_some()
+    }
+
+    /// Releases a record, and asks the broker not to count this delivery. Does nothing if the lock is lost.
+    pub(crate) fn give_back(&mut self, id: LockId) {
+        if let Some(lock) = self.lock(id) {
+            lock.is_given_back = true;
+            self.acknowledge(id, Outcome::Release);
+        }
+    }
+
+    /// Gives back the records that have been ready since `since`, if `may` allows it for their delivery count.
+    pub(crate) fn give_back_ready(&mut self, since: Duration, may: impl Fn(u16) -> bool) {
+        let mut index = 0;
+        while let Some(record) = self.ready.get(index) {
+            let (id, is_allowed) = (record.lock, may(record.delivery_count));
+            match self.lock(id) {
+                Some(lock) if lock.acquired_at > since => return,
+                Some(_) if !is_allowed => index += 1,
+                _ => {
+                    self.give_back(id);
+                    self.ready.remove(index);
+                }
+            }
+        }
+    }
+
+    /// Makes closing give back the records without an outcome, instead of counting their deliveries as failed.
+    pub(crate) fn give_back_on_close(&mut self) {
+        self.gives_back_on_close = true;
+    }
+
+    /// Fetches these partitions once, whatever the assignment and the demand. That fixes the group's start offsets.
+    pub(super) fn start(&mut self, partitions: BTreeSet<PartitionKey>) {
+        self.unstarted = partitions;
+    }
+
+    /// The partitions to fetch. The group has no state for any before the first assignment.
+    pub(super) fn partitions(&self) -> BTreeSet<PartitionKey> {
+        let unstarted = self.unstarted.iter().filter(|_| !self.assignment.is_empty());
+        self.assignment.iter().chain(unstarted).copied().collect()
+    }
+
+    pub(super) fn is_started(&self) -> bool {
+        self.unstarted.is_empty()
     }
 }
 

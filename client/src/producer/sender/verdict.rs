@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use odeon_model::{ErrorCode, TopicId};
 
-use super::Sender;
-use super::identity::Identification;
+use super::{Identification, Sender};
 use crate::ClientError;
 use crate::producer::batch::Batch;
 use crate::producer::record::BatchWritten;
