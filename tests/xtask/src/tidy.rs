@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// For each crate, the crates of this workspace it may use (outside tests).
-const ARROWS: &[(&str, &[&str])] = &[
+const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("odeon-model", &[]),
     ("odeon-schema", &["model"]),
     ("odeon-protocol", &["schema", "model"]),
@@ -178,7 +178,7 @@ const LAYERS: &[(&[&str], &str)] = &[
 ];
 
 /// Libraries that only one directory may use.
-const SEAMS: &[(&str, &str)] = &[
+const LIBRARIES: &[(&str, &str)] = &[
     ("openraft", "actors/quorum/"),
     ("ractor_cluster", "actors/mesh/"),
     ("rustix", "actors/kernel/"),
@@ -207,8 +207,8 @@ const TOP: &[&str] = &[
     "tests",
 ];
 
-/// Words that would tie the project to a machine.
-const MACHINE_WORDS: &[&str] = &["/work/", "../shared", ".library", "/root/"];
+/// Paths that would tie the project to a machine.
+const MACHINE_PATHS: &[&str] = &["/work/", "../shared", ".library", "/root/"];
 
 const THIS_FILE: &str = "tests/xtask/src/tidy.rs";
 const LINES_MAX: usize = 900;
@@ -220,21 +220,21 @@ const GUIDE_WORDS_MAX: usize = 1_200;
 pub(crate) fn run() -> Result<(), String> {
     let files = tracked_files()?;
     let mut faults = Vec::new();
-    arrows(&mut faults)?;
+    dependencies(&mut faults)?;
     features::check(&mut faults).map_err(|error| error.to_string())?;
     let index =
         fs::read_to_string("docs/README.md").map_err(|error| format!("docs/README.md: {error}"))?;
     for file in &files {
-        owner(file, &mut faults);
+        location(file, &mut faults);
         let Ok(text) = fs::read_to_string(file) else {
             continue;
         };
         let name = file.to_string_lossy().into_owned();
-        words(&name, &text, &mut faults);
+        machine_paths(&name, &text, &mut faults);
         guide_page(&index, &name, &text, &mut faults);
         if name.ends_with(".rs") {
             layers(&name, &text, &mut faults);
-            seams(&name, &text, &mut faults);
+            libraries(&name, &text, &mut faults);
             biased(&name, &text, &mut faults);
             handler(&name, &text, &mut faults);
             sizes(&name, &text, &mut faults);
@@ -256,7 +256,7 @@ fn tracked_files() -> Result<Vec<PathBuf>, String> {
     Ok(text.lines().map(PathBuf::from).filter(|path| path.exists()).collect())
 }
 
-fn arrows(faults: &mut Vec<String>) -> Result<(), String> {
+fn dependencies(faults: &mut Vec<String>) -> Result<(), String> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--no-deps"])
         .output()
@@ -280,9 +280,9 @@ fn crate_dependencies<'a>(
     used: impl IntoIterator<Item = &'a str>,
     faults: &mut Vec<String>,
 ) {
-    let Some((_, allowed)) = ARROWS.iter().find(|(known, _)| *known == name) else {
+    let Some((_, allowed)) = DEPENDENCIES.iter().find(|(known, _)| *known == name) else {
         faults.push(format!(
-            "{name}: unknown crate; add it and the crates that it may use to ARROWS in {THIS_FILE}"
+            "{name}: unknown crate; add it and the crates that it may use to DEPENDENCIES in {THIS_FILE}"
         ));
         return;
     };
@@ -329,7 +329,7 @@ fn layers(name: &str, text: &str, faults: &mut Vec<String>) {
     }
 }
 
-fn owner(file: &Path, faults: &mut Vec<String>) {
+fn location(file: &Path, faults: &mut Vec<String>) {
     let Some(first) = file.components().next() else {
         return;
     };
@@ -345,11 +345,11 @@ fn owner(file: &Path, faults: &mut Vec<String>) {
     }
 }
 
-fn words(name: &str, text: &str, faults: &mut Vec<String>) {
+fn machine_paths(name: &str, text: &str, faults: &mut Vec<String>) {
     if name == THIS_FILE {
         return;
     }
-    for word in MACHINE_WORDS {
+    for word in MACHINE_PATHS {
         if text.contains(word) {
             faults.push(format!("{name}: contains the machine-specific path '{word}'"));
         }
@@ -370,11 +370,11 @@ fn guide_page(index: &str, name: &str, text: &str, faults: &mut Vec<String>) {
     }
 }
 
-fn seams(name: &str, text: &str, faults: &mut Vec<String>) {
+fn libraries(name: &str, text: &str, faults: &mut Vec<String>) {
     if name.starts_with("tests/") || name.starts_with("examples/") {
         return;
     }
-    for (library, directory) in SEAMS {
+    for (library, directory) in LIBRARIES {
         let named = text.lines().any(|line| {
             let code = line.split("//").next().unwrap_or_default();
             code.contains(&format!("{library}::")) || code.contains(&format!("use {library}"))
