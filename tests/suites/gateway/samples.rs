@@ -168,16 +168,6 @@ pub fn join(version: i16, group: &str) -> m::JoinGroupRequest {
     groups::join(version, group, "")
 }
 
-/// A request that moves a replica of a topic's first partition to another directory.
-pub fn move_to(path: &str, topic: &str) -> m::AlterReplicaLogDirsRequest {
-    admin::move_to(path, topic)
-}
-
-/// A request that reassigns a topic's first partition to its current replica.
-pub fn reassign(topic: &str) -> m::AlterPartitionReassignmentsRequest {
-    admin::reassign(topic)
-}
-
 /// A request that describes the metadata quorum.
 pub fn quorum() -> m::DescribeQuorumRequest {
     admin::describe_quorum("")
@@ -192,6 +182,7 @@ pub fn api_versions() -> m::ApiVersionsRequest {
     }
 }
 
+pub use admin::{move_to, reassign};
 pub use consumers::join as join_consumers;
 pub use data::{fetch_sensible as fetch, list_one_offset as list_offsets, metadata_of as metadata};
 pub use groups::{all_offsets, commit_sensible as commit, fetch_committed as offset_fetch};

@@ -13,11 +13,8 @@ use odeon_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 
+use super::rows::{CHANGES, READS};
 use super::{Names, On, Table};
-
-/// Whether a request changes state. If so, it is allowed only with names that do not exist.
-const READS: bool = false;
-const CHANGES: bool = true;
 
 pub(super) async fn rows(t: &mut Table) {
     let failed = TransactionalIdAuthorizationFailed;

@@ -82,7 +82,7 @@ fn replicas(samples: &mut Samples) {
 }
 
 /// Moves a replica to another directory.
-pub(super) fn move_to(path: &str, topic: &str) -> m::AlterReplicaLogDirsRequest {
+pub fn move_to(path: &str, topic: &str) -> m::AlterReplicaLogDirsRequest {
     use m::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
     let topic = AlterReplicaLogDirTopic {
         name: topic.to_owned(),
@@ -100,7 +100,7 @@ pub(super) fn move_to(path: &str, topic: &str) -> m::AlterReplicaLogDirsRequest 
 }
 
 /// Reassigns a partition to its current replica.
-pub(super) fn reassign(topic: &str) -> m::AlterPartitionReassignmentsRequest {
+pub fn reassign(topic: &str) -> m::AlterPartitionReassignmentsRequest {
     use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
     let partition = ReassignablePartition { replicas: Some(vec![1]), ..Default::default() };
     m::AlterPartitionReassignmentsRequest {
