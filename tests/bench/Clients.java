@@ -11,8 +11,8 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.*;
 
 /**
- * Java's clients under the loads of `versus/`, told and answered in the same way: a line of JSON. Each load runs for
- * some seconds first, so that compilers are warm.
+ * Runs the loads of `versus/` with Java's clients, with the same arguments and the same line of JSON as output.
+ * Each load first runs for some seconds to warm up the JIT compiler.
  *
  * Arguments: produce, consume, latency or gone, then --NAME VALUE and -X SETTING=VALUE.
  */
@@ -34,7 +34,7 @@ public class Clients {
             case "gone" -> gone();
             default -> throw new IllegalArgumentException(a[0]);
         }
-        // Whatever a client still waits for is of no interest.
+        // Exits without waiting for the clients' pending requests.
         Runtime.getRuntime().halt(0);
     }
 
@@ -64,7 +64,7 @@ public class Clients {
         }
     }
 
-    /** As fast as it goes; returns how many were acknowledged. */
+    /** Produces at full speed, and returns the number of acknowledged records. */
     static long flood(Producer<byte[], byte[]> producer, long nanos) {
         var acknowledged = new AtomicLong();
         // Few values are alike, as with the others.
@@ -129,7 +129,7 @@ public class Clients {
         }
     }
 
-    /** A record each millisecond, with when it was handed over. */
+    /** Sends a record each millisecond, which contains the time at which it was sent. */
     static void pace(Producer<byte[], byte[]> producer, long began, long end) {
         for (long due = 0; due < end; due += 1_000_000) {
             for (long left; (left = due - (System.nanoTime() - began)) > 0;) {
@@ -141,9 +141,9 @@ public class Clients {
         producer.flush();
     }
 
-    /** Goes on while the broker is no more: what was taken in and not acknowledged. */
+    /** Produces while the broker is down, and reports how much was queued and not acknowledged. */
     static void gone() throws Exception {
-        // Whoever waits for memory comes back to see that the time is over.
+        // A send that waits for buffer memory must return, so that the loop can check the time limit.
         settings.put("max.block.ms", "1000");
         var producer = producer();
         var answered = new AtomicLong();

@@ -8,9 +8,9 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.*;
 
 /**
- * Ten consumers are one group (KIP-848) while their topic grows: how long until each has its share of the new
- * partitions, and do those that stay with their member pause? Prints a line of JSON a round, but for the first, in
- * which compilers get warm.
+ * Adds partitions to the topic of a group of ten consumers (KIP-848). Measures the time until each has its new
+ * assignment, and the pauses of the partitions that are not revoked. Prints a line of JSON for each round except
+ * the first, which warms up the JIT compiler.
  *
  * Arguments: the broker, the number of rounds, settings of the topic as KEY=VALUE.
  */
@@ -18,7 +18,7 @@ public class Groups {
     static final int MEMBERS = 10, BEFORE = 100, AFTER = 1000;
     /** How often each of the first partitions gets a record. */
     static final int TRICKLE_MS = 50;
-    /** How long records are watched before the topic grows, and once more when all is assigned. */
+    /** How long records are observed before the topic grows, and again after the rebalance. */
     static final int WATCH_MS = 5000;
     /** How long an assignment may take. */
     static final int LIMIT_MS = 120_000;
@@ -38,7 +38,7 @@ public class Groups {
     volatile boolean over;
     /** How many partitions each member has. */
     final int[] shares = new int[MEMBERS];
-    /** Of the first partitions: when the last record came, the longest time between two, whether it left its member. */
+    /** For each original partition: its last record's time, its longest gap, and whether it was revoked. */
     final long[] heard = new long[BEFORE], gaps = new long[BEFORE];
     final boolean[] moved = new boolean[BEFORE];
 
@@ -73,7 +73,7 @@ public class Groups {
                 over = true;
                 trickle.cancel(false);
                 for (var member : members) member.get();
-                // It would go on trying for two minutes once the topic is gone.
+                // The producer would retry for two minutes after the topic is deleted.
                 producer.close(Duration.ZERO);
                 admin.deleteTopics(List.of(topic)).all().get();
             }
@@ -82,10 +82,10 @@ public class Groups {
         }
     }
 
-    /** Has the topic grow, and says what the members saw. */
+    /** Adds the partitions, and returns the measurements. */
     String grow(Admin admin) throws Exception {
         await(BEFORE);
-        // The first records of all, and what the last rebalance has left behind.
+        // Skips the first records and the backlog of the last rebalance.
         Thread.sleep(WATCH_MS);
         watch();
         Thread.sleep(WATCH_MS);
@@ -100,9 +100,9 @@ public class Groups {
             assigned / 1_000_000, longest() / 1_000_000, before / 1_000_000, moved());
     }
 
-    /** One member, until it is over. */
+    /** Runs one member until the round ends. */
     void read(int member) {
-        // Answers come at a pace, or fetching takes all the processors have.
+        // Fetches are paced, or they would use all CPUs.
         var settings = with("group.id", topic, "group.protocol", "consumer", "auto.offset.reset", "earliest",
             "fetch.min.bytes", 1 << 20, "fetch.max.wait.ms", TRICKLE_MS);
         try (var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
@@ -112,7 +112,7 @@ public class Groups {
             });
             while (!over) hear(consumer.poll(Duration.ofMillis(100)).partitions());
         } catch (RuntimeException e) {
-            // The others would wait for its share.
+            // Otherwise the round would wait for this member's assignment.
             e.printStackTrace();
             System.exit(1);
         }
@@ -138,7 +138,7 @@ public class Groups {
         }
     }
 
-    /** Waits until each member has its share of so many partitions. */
+    /** Waits until the members have equal parts of this many partitions. */
     synchronized void await(int partitions) throws InterruptedException {
         long end = System.nanoTime() + LIMIT_MS * 1_000_000L;
         while (Arrays.stream(shares).anyMatch(share -> share != partitions / MEMBERS)) {

@@ -58,7 +58,7 @@ public final class RecordsCheck {
         System.exit(wrong == 0 ? 0 : 1);
     }
 
-    // What is in a batch, in words that client/records/tests/java.rs uses too.
+    // Describes a batch in the format that client/records/tests/java.rs uses too.
 
     private static String field(ByteBuffer bytes) {
         if (bytes == null) return "null";
@@ -96,7 +96,7 @@ public final class RecordsCheck {
         return text.toString();
     }
 
-    // Batches for us.
+    // Writes batches for Odeon to read.
 
     private static Compression codec(CompressionType type, boolean best) {
         return switch (type) {
@@ -163,7 +163,7 @@ public final class RecordsCheck {
         Files.writeString(dir.resolve(name + ".txt"), describe(records));
     }
 
-    // Batches of ours.
+    // Reads the batches that Odeon wrote.
 
     private static int read(Path dir) throws Exception {
         int wrong = 0;
@@ -196,13 +196,13 @@ public final class RecordsCheck {
         "INVALID_RECORD UNKNOWN_SERVER_ERROR",
         "UNSUPPORTED_COMPRESSION_TYPE UNKNOWN_SERVER_ERROR",
         "INVALID_RECORD CORRUPT_MESSAGE",
-        // Kafka's builder, when it compresses anew, does not expect negative timestamps or ids.
+        // When it recompresses, Kafka's builder does not expect negative timestamps or ids.
         "NONE UNKNOWN_SERVER_ERROR",
-        // Behind a claim of log-append time, Kafka does not judge the records' own times.
+        // If a batch claims log-append time, Kafka does not validate its records' timestamps.
         "INVALID_TIMESTAMP NONE",
         "INVALID_TIMESTAMP INVALID_RECORD",
         "INVALID_TIMESTAMP UNKNOWN_SERVER_ERROR",
-        // Both are true: Kafka met the timestamp first.
+        // The batch has both faults, and Kafka checks the timestamp first.
         "INVALID_RECORD INVALID_TIMESTAMP",
         // Kafka overlooks offset deltas, bytes after the batch, and transactions without a producer;
         // where it skips keys and values, headers too.
@@ -224,7 +224,7 @@ public final class RecordsCheck {
                 String ours = new String(HexFormat.of().parseHex(parts[9]), StandardCharsets.UTF_8);
                 if (!ours.equals(verdict[1])) {
                     // A producer's claim of log-append time: we drop it and show the records' own
-                    // times; Kafka keeps it as max timestamp, or compressing anew for each record.
+                    // times; Kafka keeps it as max timestamp, or for each record if it recompresses.
                     boolean claims = (HexFormat.fromHexDigits(parts[7], 44, 46) & 8) != 0;
                     both = claims ? "stored without the claim" : "stored differently";
                     verdict[1] = "ours\n" + ours + "Kafka's\n" + verdict[1];

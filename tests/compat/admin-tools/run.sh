@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Apache Kafka's own command-line tools (the classes behind kafka-topics.sh, kafka-configs.sh, ...),
-# good cases and refused ones. usage: BOOTSTRAP=HOST:PORT run.sh [SECTIONS-REGEX]
+# with valid and rejected cases. usage: BOOTSTRAP=HOST:PORT run.sh [SECTIONS-REGEX]
 # LOGDIR=DIRECTORY: the broker's data; kafka-dump-log then reads what it wrote.
 set -u
 . "$(dirname "$0")/../lib/common.sh"
@@ -143,7 +143,7 @@ if sec data; then
   produce $T-small --request-required-acks all <"$W/big" >"$W/prod.log" 2>&1
   if grep -q RecordTooLarge "$W/prod.log"; then ok "max.message.bytes enforced (RecordTooLargeException)"; else bad "max.message.bytes enforced (RecordTooLargeException)" "$(head -c 300 "$W/prod.log")"; fi
   if [ -n "${LOGDIR:-}" ]; then
-    # Of several nodes any may hold it: their directories differ in their last figure.
+    # In a cluster, any node may have the partition. Their directories differ in the last digit.
     s=$(ls "${LOGDIR%[0-9]}"*"/$D-0/"*.log 2>/dev/null | tail -1)
     if [ -n "$s" ]; then
       kt "dump-log: batches of our topic" 0 'baseOffset: [0-9]+ lastOffset: [0-9]+ .*isvalid: true' $X.DumpLogSegments --files "$s"

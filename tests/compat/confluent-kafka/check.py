@@ -17,7 +17,7 @@ ADMIN = ca.AdminClient({"bootstrap.servers": B})
 
 
 def topic(name, partitions=1, **config):
-    """Makes a topic of this run, and waits until the broker knows what its controller decided."""
+    """Creates a topic for this run, and waits until the broker's metadata has it."""
     name = f"cfk-{name}-{RUN}"
     ADMIN.create_topics([ca.NewTopic(name, partitions, 1, config=config)])[name].result(20)
     until(lambda: name in ADMIN.list_topics(timeout=10).topics)
@@ -159,8 +159,8 @@ def group_of_three(strategy, **config):
     send(p, t, [(b"%d" % (i % 50), b"%d" % i) for i in range(600)])
     g = f"cfk-g3-{strategy}-{RUN}"
     config = {"partition.assignment.strategy": strategy, "heartbeat.interval.ms": 200, **config}
-    # So that nobody asks for the earliest offset: where that answer comes behind a rebalance, librdkafka reads a
-    # partition that it has lost, and later commits from there.
+    # Committing offset 0 avoids a lookup of the earliest offset. If that response arrives after a rebalance,
+    # librdkafka reads a partition that it has lost, and later commits from there.
     outsider = consumer(g)
     equal([o.offset for o in outsider.committed([ck.TopicPartition(t, 0)], 30)], [ck.OFFSET_INVALID])
     outsider.commit(offsets=[ck.TopicPartition(t, i, 0) for i in range(6)], asynchronous=False)
@@ -185,7 +185,7 @@ def group_of_three(strategy, **config):
     until(lambda: (poll(members), len(set(values)) == 600)[1], 30, 0)
     send(p, t, [(None, b"%d" % i) for i in range(600, 700)])
     until(lambda: (poll(members), len(set(values)) == 700)[1], 30, 0)
-    # Each from a stable group: librdkafka that hears of a rebalance while it closes leaves first, and commits then.
+    # Each member closes in a stable group: during a rebalance, librdkafka would leave first and commit afterwards.
     members.pop().close()
     until(lambda: spread(members) == [6], 30, 0)
     members.pop().close()

@@ -16,7 +16,7 @@ src=$(go list -m -f '{{.Dir}}' github.com/twmb/franz-go)/pkg/kgo
 tests=$(awk '/^func Test/{f=$2;sub(/\(.*/,"",f)} /^func [^T]/{f=""} /tmpTopic|newTestClient|adm\(\)|getSeedBrokers|testClientOpts|scramSeeds/{if(f!="")print f}' "$src"/*_test.go | sort -u)
 tests=$(printf '%s\nTestGroupETL\nTestTxnEtl\nTestShareGroupETL\n' "$tests" | sort -u | grep -v '^Test$' | grep -E "${1:-.}" | { [ -n "${SKIP_RE:-}" ] && grep -vE "$SKIP_RE" || cat; })
 export KGO_SEEDS=$B KGO_TEST_RF=${RF:-1} KGO_TEST_RECORDS=${KGO_TEST_RECORDS:-100000} KGO_TEST_STABLE_FETCH=true KGO_LOG_LEVEL=${KGO_LOG_LEVEL:-none}
-# TestTxnEtl never ends once it could not begin a transaction: it runs alone, and is ended then.
+# TestTxnEtl hangs if it cannot begin a transaction, so it runs alone and is killed in that case.
 kgo() { ./kgo.test -test.v -test.timeout "${LIMIT:-12m}" -test.run "^($(echo "$1" | paste -sd'|'))\$" >>"$OUT" 2>&1; }
 others=$(grep -vx TestTxnEtl <<<"$tests") && kgo "$others"
 if grep -qx TestTxnEtl <<<"$tests"; then
@@ -27,12 +27,12 @@ if grep -qx TestTxnEtl <<<"$tests"; then
   done
   wait $job 2>/dev/null
 fi
-# what a test said is between the line that makes it the current one and the next such line
+# A test's output is between the "===" line that names it and the next such line.
 awk '/^=== /{cur=$3; next} /^ *--- /{cur=""; next} cur!="" && /_test\.go:/ && ++n[cur]<=3 {sub(/^ +/,""); print cur "\t" $0}' "$OUT" >"$WORK/said"
 while read -r _ st name _; do
   why=$(awk -F'\t' -v name="$name" '$1==name{print $2}' "$WORK/said")
   case "$st" in PASS:) ok "$name";; FAIL:) bad "$name" "$why";; SKIP:) skip "$name" "$why";; esac
 done < <(grep -oE -- '--- (PASS|FAIL|SKIP): [^ ]+ \(' "$OUT")
-# a panic or the time limit ends the binary without verdicts for what was still running
+# After a panic or a timeout, the tests that were still running have no result.
 for t in $tests; do grep -qE -- "--- (PASS|FAIL|SKIP): $t " "$OUT" || bad "$t" "no verdict: $(grep -m1 -E '^panic|unable to begin transaction' "$OUT")"; done
 finish

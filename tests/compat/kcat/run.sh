@@ -25,8 +25,8 @@ for a in 0 1 all; do
   want=$(seq 1 200 | sum)
   for _ in $(seq 20); do
     got=$(k -C -t "$t-a$a" -e -q -o beginning | sum)
-    # Only acks=all means that they can be read. With acks=0 kcat has ended when its socket took the
-    # messages, with acks=1 when the leader wrote them; readers see them when they are on disk.
+    # Only acks=all guarantees that the records are readable now. kcat exits after the socket write with acks=0,
+    # and after the leader's append with acks=1, but consumers see records only once they are on disk.
     [ $a = all ] || [ "$got" = "$want" ] && break
     sleep 0.5
   done

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The main job on real input; see mainjob.py. ODEON: the binary. What it leaves on disk, Kafka's own
-# kafka-dump-log then reads to the last record.
+# The main job on real input; see mainjob.py. ODEON: the binary. Afterwards, Kafka's own kafka-dump-log reads
+# every record that the node left on disk.
 set -u
 . "$(dirname "$0")/../lib/common.sh"
 need kcat kcat || exit 2
@@ -9,8 +9,8 @@ kafka_jars || exit 2
 "$PY" "$HERE/mainjob.py" "$ODEON" "$WORK" | tee "$WORK/said"
 [ "${PIPESTATUS[0]}" -eq 0 ] || exit 1
 
-# The tool goes on after an error and ends with 0, so what it says decides. Of each segment but the
-# first it says that -1 is followed by the base offset: the line that names a gap has another number.
+# The tool exits with 0 even after an error, so its output decides. For each segment but the first, it reports
+# that -1 is followed by the base offset. A real gap has another number than -1.
 WRONG='isvalid: false|not found in|[Mm]ismatch|^ +[0-9]+ is followed by|out of order|invalid|[Cc]orrupt|Exception|[Ee]rror'
 # dump NAME ARGS FILES...: the tool's output is in $WORK/NAME, without the records' payloads
 dump() {

@@ -18,7 +18,7 @@ if [ -n "${SASL:-}" ]; then
   props PLAIN plain.PlainLoginModule "${PU%%:*}" "${PU#*:}" >"$W/plain"; props PLAIN plain.PlainLoginModule "${PU%%:*}" wrong >"$W/wplain"
   kt "PLAIN login" 0 '' $X.TopicCommand --bootstrap-server "$SASL" --command-config "$W/plain" --list
   kt "PLAIN wrong password refused" '!' 'uthentication failed|SaslAuthentication|nvalid' $X.TopicCommand --bootstrap-server "$SASL" --command-config "$W/wplain" --list
-  # ACLs bind the SCRAM user (the broker is expected to allow what no ACL speaks of: allow.everyone.if.no.acl.found=true)
+  # ACLs apply to the SCRAM user. The broker must have allow.everyone.if.no.acl.found=true.
   t=sec-$R; U=User:u256-$R
   kt "(setup) topic" 0 Created $X.TopicCommand --bootstrap-server "$B" --create --topic $t --partitions 1
   acl() { kt "(setup) acl $(printf %s "$*" | sed "s/$R//g")" 0 '' $X.AclCommand --bootstrap-server "$B" "$@"; }

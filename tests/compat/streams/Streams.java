@@ -11,7 +11,7 @@ import org.apache.kafka.streams.kstream.*;
 
 /**
  * A word count and a join of clicks with users, exactly once. Each count of a word is written once, and each click
- * has one answer: what readers of committed records find is the same whether the application was killed or not.
+ * has one result. A read_committed consumer sees the same output whether or not the application was killed.
  */
 public class Streams {
     static final int LINES = 6000, WORDS = 20, USERS = 50;

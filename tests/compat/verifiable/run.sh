@@ -5,7 +5,7 @@ set -u
 . "$(dirname "$0")/../lib/common.sh"
 kafka_jars || exit 2
 N=${N:-20000}; RF=${RF:-1}; R=$RUN; W=$WORK; X=org.apache.kafka.tools
-# gone when both consumers have ended, so that one which cannot start is not waited for
+# Fails once all the processes have exited, so that nothing waits for a consumer that cannot start.
 alive() { local p; for p in "$@"; do kill -0 "$p" 2>/dev/null && return 0; done; return 1; }
 topic() { kj $X.TopicCommand --bootstrap-server "$B" --create --if-not-exists --topic "$1" --partitions "$2" --replication-factor "$RF" >"$W/t.log" 2>&1 || bad "create topic $1" "$(tail -c 300 "$W/t.log")"; }
 acked() { grep -c '"name":"producer_send_success"' "$1"; }

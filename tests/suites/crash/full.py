@@ -1,10 +1,9 @@
-"""As much load as a machine bears, over librdkafka: full.py SHAPE, a JSON object:
+"""Generates peak load with librdkafka: full.py SHAPE, a JSON object:
 
   bootstrap, topic, partitions, retention_bytes, producers, consumers, size
 
-Idempotent acks=all producers that never wait, and consumers that read along. Commands on stdin, each
-answered by one line of JSON: "status", counts so far; "finish", which waits for every
-acknowledgement and ends.
+It runs unpaced idempotent producers with acks=all, and consumers. Each command on stdin gets one line
+of JSON: "status" returns the counts so far, and "finish" waits for every acknowledgement and exits.
 """
 import json
 import os
@@ -100,4 +99,4 @@ try:
     main()
 except BaseException:
     traceback.print_exc()
-    os._exit(1)  # the threads of the load do not keep it
+    os._exit(1)  # without waiting for the load's threads

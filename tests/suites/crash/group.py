@@ -1,4 +1,4 @@
-"""A consumer group whose members come and go: it reads all there is, and its commits never go back."""
+"""A consumer group whose members join and leave. It must read every record, and its offsets never decrease."""
 import random
 import threading
 import time
@@ -9,8 +9,8 @@ from judge import Column
 
 MEMBERS = 2
 STRATEGIES = ["cooperative-sticky", "range"]
-# How long a coordinator may take to be found, to load and to answer.
-PATIENCE_S = 40
+# How long it may take to find a coordinator that has loaded the group and responds.
+TIMEOUT_S = 40
 
 
 class Group:
@@ -27,12 +27,12 @@ class Group:
             "auto.offset.reset": "earliest",
             "fetch.wait.max.ms": 100,
             "fetch.error.backoff.ms": 20,
-            "log_level": 0,  # a logger of Python's would have to wait for whoever waits for it
+            "log_level": 0,  # a Python logger could deadlock with a thread that waits for the client
         }
         self.lock = threading.Lock()
         self.read = [Column() for _ in range(partitions)]
         self.retired = [[] for _ in range(partitions)]
-        self.committed = [0] * partitions  # what was acknowledged
+        self.committed = [0] * partitions  # the acknowledged offsets
         self.joins = self.commits = self.assignments = self.refused = self.looks = self.stuck = 0
         self.done = threading.Event()
         self.threads = [
@@ -51,14 +51,14 @@ class Group:
     def member(self, me):
         chance = random.Random(f"{self.name}/{me}")
         while not self.over():
-            # The first stays longer, so that somebody is there to see the others come and go.
+            # The first member stays longer, so that it takes part in the others' rebalances.
             Member(self).live(chance.uniform(2, 6) * (1 if me else 3), chance.random() < 0.7)
 
     def over(self):
-        """Whether all is read and committed and partitions have changed hands, or the load has ended otherwise."""
+        """Whether every record is committed and partitions have been reassigned, or the load has ended."""
         ends = self.load.ends
         is_committed = ends is not None and all(at >= end for at, end in zip(self.committed, ends))
-        # A load may be shorter than the first member's life, and the coordinator move all that time.
+        # The load may end before the first member leaves, and the coordinator may be moving all that time.
         return self.done.is_set() or (is_committed and self.assignments >= MEMBERS)
 
     def fault(self, partition, offset, what):
@@ -71,7 +71,7 @@ class Group:
         self.done.set()
         for thread in self.threads:
             thread.join(30)
-            self.stuck += thread.is_alive()  # a client that does not come back; what it leaves is judged
+            self.stuck += thread.is_alive()  # the client hangs; its commits are still checked
         if self.committed != ends:
             self.faults.append(f"{self.name} has committed {self.committed}, the log ends at {ends}")
         if not self.commits or not self.looks or self.assignments < MEMBERS:
@@ -84,7 +84,7 @@ class Group:
             self.compare(partition, read.values, other.values)
 
     def compare(self, partition, read, seen):
-        """The group saw what the others saw, and all of it, but for what retention took away."""
+        """Checks that the group read the same records as the plain consumer, except those that expired."""
         gone = set()
         for low, high in self.retired[partition]:
             gone.update(range(low, high))
@@ -98,12 +98,12 @@ class Group:
 
 
 class Member:
-    """One life of a member. Its callbacks run in `consume`, on its own thread."""
+    """One member, from its join to its close. Its callbacks run in `consume`, on its own thread."""
 
     def __init__(self, group):
         self.group = group
         self.positions = {}
-        self.changes = 0  # of what is assigned
+        self.changes = 0  # the number of changes of the assignment
         self.is_committing = self.is_closing = False
         self.consumer = ck.Consumer({**group.client, "on_commit": self.committed})
         self.is_cooperative = group.client["partition.assignment.strategy"].startswith("cooperative")
@@ -162,10 +162,10 @@ class Member:
 
     def log_start(self, partition: int) -> int:
         """Retries, because the request fails if the partition's leader leaves the cluster meanwhile."""
-        place, deadline = ck.TopicPartition(self.group.topic, partition), time.monotonic() + PATIENCE_S
+        place, deadline = ck.TopicPartition(self.group.topic, partition), time.monotonic() + TIMEOUT_S
         while True:
             try:
-                return self.consumer.get_watermark_offsets(place, timeout=PATIENCE_S)[0]
+                return self.consumer.get_watermark_offsets(place, timeout=TIMEOUT_S)[0]
             except ck.KafkaException:
                 if time.monotonic() > deadline:
                     raise
@@ -177,7 +177,7 @@ class Member:
         if expected is None:
             return  # was revoked meanwhile
         if is_mixed and offset != expected:
-            return  # librdkafka may hand out what it had before the change, in the same call
+            return  # one call may also return records from before the rebalance
         if offset < expected:
             group.fault(partition, offset, f"read after {expected}")
         if offset > expected:
@@ -199,15 +199,15 @@ class Member:
             return
         places = [ck.TopicPartition(group.topic, partition, at) for partition, at in positions.items()]
         try:
-            # To wait for it may take librdkafka for ever, when the coordinator moves. Of two on their
-            # way it may send the first once more behind the second.
+            # A synchronous commit can hang in librdkafka when the coordinator moves. Only one commit is in
+            # flight, because librdkafka may retry an earlier commit after a later one.
             self.consumer.commit(offsets=places, asynchronous=True)
             self.is_committing = True
         except ck.KafkaException:
             group.refused += 1
 
     def committed(self, error, places):
-        """The answer: a refusal is a rebalance, or a coordinator that moves; the next one will do."""
+        """Handles a commit's result. After a rebalance or a coordinator's move, the next commit makes up for it."""
         group = self.group
         self.is_committing = False
         with group.lock:
@@ -220,9 +220,9 @@ class Member:
 
 
 def committed(consumer, topic, partitions):
-    """What the group has committed of each partition; 0 where it has not."""
+    """The group's committed offset for each partition, or 0 if it has none."""
     places = [ck.TopicPartition(topic, partition) for partition in partitions]
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while True:
         try:
             found = consumer.committed(places, timeout=10)

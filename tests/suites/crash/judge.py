@@ -1,4 +1,4 @@
-"""What was acknowledged against what was read."""
+"""Compares the acknowledged records with those that were read."""
 import array
 import collections
 
@@ -16,7 +16,7 @@ class Column:
         return next((at for at, number in enumerate(self.values) if number != -1), len(self.values))
 
     def put(self, offset, number):
-        """Returns what was there, if it was something else."""
+        """Returns the previous number at the offset, if it was a different one."""
         missing = offset + 1 - len(self.values)
         if missing > 0:
             self.values.extend([-1] * missing)
@@ -35,8 +35,8 @@ def brief(faults):
 
 
 def judge(partition, acked, seen, retired, exact, faults):
-    """Compares what was acknowledged with what was read; `exact` are the writers that promise order,
-    and each record once."""
+    """Compares the acknowledged records with those that were read. The records of the producers in `exact`
+    must be in order and without duplicates."""
     gone = set()
     for low, high in retired:
         gone.update(range(low, high))

@@ -1,25 +1,25 @@
-"""Load and judge for crash tests, over librdkafka: load.py SHAPE, a JSON object:
+"""The load and the checks of the crash tests, with librdkafka: load.py SHAPE, a JSON object:
 
   bootstrap, topic, partitions, replicas, retention_bytes
   security: librdkafka's settings for TLS and SASL, if the cluster needs them
   rate      records a second, of all producers
   torn      whether to count batches that a kill hit in flight
-  defaults  producers are as they come, and only the last is idempotent
-  groups    how many groups read along, see group.py
+  defaults  whether producers have default settings; only the last is then idempotent
+  groups    the number of consumer groups; see group.py
 
-Idempotent acks=all producers write numbered records to every partition, a consumer and the groups
-read them as they come. Commands on stdin, each answered by one line of JSON:
+Idempotent acks=all producers write numbered records to every partition, while a consumer and the
+groups read them. Each command on stdin gets one line of JSON:
 
   status   counts so far; "torn" are batches that were sent, not acknowledged, and whose
            connection broke: what a kill hit in flight
   deleted  how many records retention has deleted
   pause    stops the load and waits for every acknowledgement
-  finish   stops the load, waits for every acknowledgement, reads to the end, reads all that is
-           left once more, judges, ends
+  finish   stops the load, waits for every acknowledgement, reads to the end, rereads the
+           retained records, checks them, and exits
 
-Every acknowledged record is at its offset, none is there twice, offsets have no holes, each
-idempotent producer's records are in order, and what was read once, by whomever, reads the same at
-the end. What retention deleted before it was read is counted, not judged.
+The checks: every acknowledged record is at its offset, offsets have no gaps, each idempotent
+producer's records are in order and without duplicates, and every record that any consumer read is
+unchanged at the end. Records that retention deleted before they were read are only counted.
 """
 import array
 import collections
@@ -44,7 +44,7 @@ RATE = SHAPE["rate"]
 PRODUCERS = 3
 CHUNK = 8
 SIZE = 700
-# What librdkafka says of its own inner life, on stderr; for a person who looks for a fault.
+# librdkafka's debug contexts, which it logs to stderr.
 DEBUG = os.environ.get("ODEON_LOAD_DEBUG")
 # Segments roll every second or so, and few of them are kept.
 SETTINGS = {
@@ -89,7 +89,7 @@ class Load:
         self.read = 0
         self.slowest_ms = 0
         self.torn = Torn()
-        # Those that promise order, and each record once.
+        # The idempotent producers, whose records must be in order and without duplicates.
         self.exact = {PRODUCERS - 1} if SHAPE["defaults"] else set(range(PRODUCERS))
         self.stopping = threading.Event()
         self.ends = None
@@ -104,8 +104,8 @@ class Load:
             self.faults.append(f"{work.__name__}: {error!r}")
 
     def write(self, me):
-        states = collections.deque(maxlen=1)  # what it says of itself, for when it gets stuck
-        producer = ck.Producer(self.settings(me, states), **self.ear(me))
+        states = collections.deque(maxlen=1)  # the latest statistics, which are reported if it stalls
+        producer = ck.Producer(self.settings(me, states), **self.logger_option(me))
         limit = 300
         started, count = time.monotonic(), 0
         while not self.stopping.is_set():
@@ -119,7 +119,7 @@ class Load:
                 self.produced[me] = count
                 producer.poll(0)
             else:
-                if len(producer) >= limit:  # what was missed while the node was away is not made up for
+                if len(producer) >= limit:  # do not catch up on the records missed during an outage
                     started = time.monotonic() - count * PRODUCERS / RATE
                 producer.poll(0.002)
         left = producer.flush(60)
@@ -140,14 +140,14 @@ class Load:
             "enable.idempotence": True,
             "acks": "all",
             "linger.ms": 2,
-            "batch.size": 40000,  # what piles up while nobody leads still fits into a segment
+            "batch.size": 40000,  # a batch that accumulates without a leader still fits into a segment
             "message.timeout.ms": 300000,
             **({"debug": "msg"} if SHAPE["torn"] else {}),
             **watched,
         }
 
-    def ear(self, me):
-        """Who hears what the producer logs, where that matters: a logger costs Python's lock."""
+    def logger_option(self, me):
+        """The producer's logger, only if torn batches are counted, because logging takes Python's GIL."""
         if not SHAPE["torn"]:
             return {}
         logger = logging.getLogger(f"producer-{me}")
@@ -275,7 +275,7 @@ class Load:
         return again, low
 
     def compare(self, partition, start, again):
-        """What was read once is still there."""
+        """Checks that every record that was read is unchanged."""
         before, after = self.seen[partition].values, again.values
         for offset in range(start, max(len(before), len(after))):
             one = before[offset] if offset < len(before) else None
@@ -284,7 +284,7 @@ class Load:
                 self.faults.append(f"{partition}/{offset}: was {one}, reads as {other}")
 
     def missed_plants(self):
-        """The judge is shown mistakes; the names of those that it does not see."""
+        """Injects errors into the records that were read. Returns the names of those that the checks miss."""
         partition = max(range(PARTITIONS), key=lambda p: len(self.seen[p].values))
         acked, seen, retired = self.acked[partition], self.seen[partition].values, self.retired[partition]
         end = len(seen)
@@ -309,7 +309,7 @@ class Load:
 
 
 def stuck(state):
-    """What a producer that does not get on says of itself."""
+    """Describes a stalled producer from its statistics."""
     state = json.loads(state)
     yield f"state {state['eos']}"
     for broker in state["brokers"].values():
@@ -389,4 +389,4 @@ try:
     main()
 except BaseException:
     traceback.print_exc()
-    os._exit(1)  # the threads of the load do not keep it
+    os._exit(1)  # without waiting for the load's threads
