@@ -27,15 +27,15 @@ use crate::{
     ProducerConfig, Recipient, Subscription, Topic, TransactionalConfig, TransactionalProducer,
 };
 
-mod asking;
 mod config;
 mod departures;
 pub(crate) mod properties;
+mod refresh;
 mod replicas;
 
-pub(crate) use asking::found;
 pub use config::ClientConfig;
 pub(crate) use departures::{DepartureWatch, is_lookup};
+pub(crate) use refresh::found;
 
 /// How long a connection attempt to any broker may take before the next address is tried concurrently.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_secs(1);

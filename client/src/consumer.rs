@@ -23,12 +23,12 @@ mod commits;
 mod config;
 mod fetch;
 mod fetching;
-mod finding;
 mod group;
 mod leader_check;
 mod managed;
 mod rebalancing;
 mod session;
+mod start_positions;
 mod stream;
 mod topic_ids;
 

@@ -3,7 +3,7 @@
 //!
 //! | part | what |
 //! |---|---|
-//! | `turn` | when a client may ask and push |
+//! | `schedule` | when a client may ask and push |
 //! | `instances` | the clients that are remembered |
 //! | `otlp` | reads what they push: OpenTelemetry's metrics |
 //! | `exposition` | writes it as Prometheus reads it |
@@ -25,11 +25,11 @@ use odeon_records::RecordsError;
 mod exposition;
 mod instances;
 mod otlp;
-mod turn;
+mod schedule;
 
 use exposition::Labels;
 use instances::Instances;
-use turn::Turn;
+use schedule::Turn;
 
 /// The text that one push may become, in bytes.
 const TEXT_MAX_BYTES: usize = 4 << 20;

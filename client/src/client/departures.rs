@@ -16,7 +16,7 @@ use odeon_model::NodeId;
 use odeon_model::config::HostPort;
 use odeon_protocol::ApiKey;
 
-use super::asking::request;
+use super::refresh::request;
 use super::{Client, Inner};
 use crate::Cluster;
 

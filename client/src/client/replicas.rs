@@ -12,7 +12,7 @@ use odeon_kernel::clock;
 use odeon_model::{NodeId, TopicPartition};
 
 use super::Client;
-use super::asking::{named, request};
+use super::refresh::{named, request};
 use crate::retry::to_the_end;
 use crate::{ClientError, Cluster};
 

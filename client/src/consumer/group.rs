@@ -19,14 +19,14 @@ use crate::{Client, ClientError};
 
 mod classic;
 mod consumer;
+mod handle;
 mod listener;
-mod standing;
-mod ties;
+mod state;
 
+pub(super) use handle::Ties;
 pub use listener::{Rebalance, RebalanceListener, Rebalanced};
-pub(super) use standing::Attending;
-use standing::{Attention, Seat, Share, Standing};
-pub(super) use ties::Ties;
+pub(super) use state::Attending;
+use state::{Attention, Seat, Share, Standing};
 
 /// The rebalance protocol of a consumer group (`group.protocol`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -24,7 +24,7 @@ use crate::error::check;
 use crate::pool::Pool;
 use crate::{Client, ClientError};
 
-mod verdict;
+mod results;
 
 /// The result of background work.
 enum Event {

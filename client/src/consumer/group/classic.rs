@@ -13,7 +13,7 @@ use odeon_model::{ErrorCode, TopicPartition};
 use odeon_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use odeon_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupRequest};
 
-use super::standing::{Seat, Standing};
+use super::state::{Seat, Standing};
 use super::{GroupConfig, GroupProtocol};
 use crate::ClientError;
 use crate::committed::Committer;
@@ -23,11 +23,11 @@ use crate::consumer::assignor::{
 use crate::retry::millis;
 
 mod heartbeats;
-mod sharing;
+mod leader;
 
 pub(super) use heartbeats::leave;
 use heartbeats::{Word, beat};
-use sharing::{Shared, share, watch_topics};
+use leader::{Shared, share, watch_topics};
 
 /// Runs the membership until the future is dropped or a permanent error occurs.
 pub(super) async fn take_part(mut seat: Seat) {

@@ -9,7 +9,7 @@ use odeon_model::ErrorCode;
 use odeon_protocol::messages::ConsumerGroupHeartbeatRequest;
 
 use super::GroupConfig;
-use super::standing::Seat;
+use super::state::Seat;
 use crate::ClientError;
 use crate::coordinator::Coordinator;
 use crate::error::check;

@@ -8,7 +8,7 @@ use odeon_protocol::messages::{HeartbeatRequest, LeaveGroupRequest};
 use crate::ClientError;
 use crate::committed::Committer;
 use crate::consumer::group::GroupConfig;
-use crate::consumer::group::standing::Seat;
+use crate::consumer::group::state::Seat;
 use crate::coordinator::Coordinator;
 use crate::error::check;
 
