@@ -34,7 +34,7 @@ mod topic_ids;
 
 pub use batches::FetchedBatches;
 pub use config::{ConsumedRecord, ConsumerConfig, Isolation, OffsetReset, Start};
-use fetch::{Fetched, Place, Wanted};
+use fetch::{FetchPosition, Fetched, Wanted};
 use group::Group;
 pub use group::{GroupConfig, GroupProtocol, Rebalance, RebalanceListener, Rebalanced};
 use leader_check::LeaderCheck;
@@ -45,7 +45,7 @@ pub use stream::RecordStream;
 
 /// How long a poll waits for unresponsive brokers, even beyond `max_wait`. With less, a slow broker would never get
 /// to respond.
-const TROUBLE: Duration = Duration::from_secs(5);
+const UNRESPONSIVE_WAIT: Duration = Duration::from_secs(5);
 /// The wait when no retry is scheduled.
 const LONG: Duration = Duration::from_secs(3600);
 
@@ -60,7 +60,7 @@ struct Position {
     /// Whether `next` has passed transaction markers or aborted records since the last record that was returned.
     has_skipped: bool,
     /// The end of the prefetched records, where the next fetch starts.
-    ahead: Option<Place>,
+    ahead: Option<FetchPosition>,
     high_watermark: Option<Offset>,
     last_stable_offset: Option<Offset>,
     in_flight: bool,
@@ -125,8 +125,8 @@ impl Position {
     }
 
     /// Where the next fetch begins.
-    fn wanted(&self) -> Option<Place> {
-        let next = Place { offset: self.next?, epoch: self.epoch };
+    fn wanted(&self) -> Option<FetchPosition> {
+        let next = FetchPosition { offset: self.next?, epoch: self.epoch };
         let ahead = self.ahead.filter(|ahead| ahead.offset > next.offset);
         Some(ahead.unwrap_or(next))
     }
@@ -307,7 +307,7 @@ impl Consumer {
     ) -> BoxFuture<'_, Result<Vec<ConsumedRecord>, ClientError>> {
         Box::pin(async move {
             let deadline = Deadline::after(self.client.clock(), max_wait);
-            let _attending = self.group.as_ref().map(Group::attend);
+            let _polling = self.group.as_ref().map(Group::begin_poll);
             if !self.maintain_group(&deadline).await? {
                 return Ok(Vec::new());
             }
@@ -318,7 +318,7 @@ impl Consumer {
                 // Fetches are sent before records are decoded. The brokers then work concurrently, and no await
                 // follows the decoding, so a cancellation loses no records.
                 let clock = Arc::clone(self.client.clock());
-                let limit = deadline.left().max(TROUBLE);
+                let limit = deadline.left().max(UNRESPONSIVE_WAIT);
                 let asked = clock::timeout(&*clock, limit, self.ask()).await;
                 let mut has_discarded = false;
                 while let Some(fetched) = self.next_fetched() {
@@ -374,7 +374,8 @@ impl Consumer {
         Ok(next_try.min(self.fetch().await?))
     }
 
-    /// Moves the position of an assigned partition. Does nothing for any other partition.
+    /// Moves the position of an assigned partition, and discards its prefetched records. Does nothing for any other
+    /// partition.
     pub fn seek(&mut self, partition: &TopicPartition, start: Start) {
         if let Some(position) = self.positions.get_mut(partition) {
             position.restart(start);

@@ -27,7 +27,7 @@ mod routes;
 mod sender;
 mod transaction;
 
-use accumulator::{Accumulator, Appended, Room, Rules, Target};
+use accumulator::{Accumulator, Appended, Reservation, Rules, Target};
 pub use actor::{Produce, ProducerActor};
 pub use bulk::Deliveries;
 pub use metrics::ProducerMetrics;
@@ -308,25 +308,25 @@ impl Producer {
     ) -> Result<Delivery, ClientError> {
         let clock = self.client.clock();
         let timestamp_ms = record.timestamp_ms.unwrap_or_else(|| clock.now_ms());
-        let mut room = None;
+        let mut reservation = None;
         loop {
             let rules = &self.shared.rules;
             let appended = {
                 let mut accumulator = self.shared.lock();
-                accumulator.append(partition, record, rules, timestamp_ms, &mut room)?
+                accumulator.append(partition, record, rules, timestamp_ms, &mut reservation)?
             };
             match appended {
-                Appended::Done { delivery, news } => {
-                    if news {
+                Appended::Done { delivery, wakes_sender } => {
+                    if wakes_sender {
                         self.shared.wake.notify_one();
                     }
                     return Ok(delivery);
                 }
-                Appended::NeedsRoom(bytes) => {
+                Appended::NeedsMemory(bytes) => {
                     self.routes().forget();
                     let permit = self.memory(bytes as u64).await?;
                     let now = clock.monotonic();
-                    room = Some(Room { permit, now });
+                    reservation = Some(Reservation { permit, now });
                 }
             }
         }

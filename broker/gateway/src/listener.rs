@@ -26,7 +26,7 @@ use tokio::net::{TcpListener, TcpStream, lookup_host};
 use crate::connection::ConnectionLimits;
 use crate::context::{GatewayState, Peer};
 use crate::login::ListenerSasl;
-use crate::port_demux::{Door, Takeover};
+use crate::port_demux::{ClientQueue, Takeover};
 use crate::tls::ListenerTls;
 
 mod socket;
@@ -87,7 +87,7 @@ impl Limits {
 pub struct Listening {
     socket: Arc<std::net::TcpListener>,
     address: SocketAddr,
-    door: Option<Door>,
+    client_queue: Option<ClientQueue>,
 }
 
 impl Listening {
@@ -106,7 +106,7 @@ impl Listening {
         }
         let listener = TcpListener::bind(&addresses[..]).await?;
         let address = listener.local_addr()?;
-        Ok(Self { socket: Arc::new(listener.into_std()?), address, door: None })
+        Ok(Self { socket: Arc::new(listener.into_std()?), address, client_queue: None })
     }
 
     /// From now on, connections that begin with a preamble are given to `takeover`; the others
@@ -115,14 +115,14 @@ impl Listening {
     /// # Errors
     /// The socket cannot be used.
     pub fn share(&mut self, takeover: Arc<dyn Takeover>, clock: SharedClock) -> io::Result<()> {
-        self.door = Some(Door::open(self.socket.try_clone()?, takeover, clock)?);
+        self.client_queue = Some(ClientQueue::open(self.socket.try_clone()?, takeover, clock)?);
         Ok(())
     }
 
-    fn visitors(&self) -> io::Result<Visitors> {
-        Ok(match &self.door {
-            Some(door) => Visitors::Sorted(door.clone()),
-            None => Visitors::All(TcpListener::from_std(self.socket.try_clone()?)?),
+    fn incoming(&self) -> io::Result<Incoming> {
+        Ok(match &self.client_queue {
+            Some(client_queue) => Incoming::Sorted(client_queue.clone()),
+            None => Incoming::All(TcpListener::from_std(self.socket.try_clone()?)?),
         })
     }
 
@@ -138,16 +138,16 @@ impl Listening {
 }
 
 /// The source of a socket's connections.
-enum Visitors {
+enum Incoming {
     All(TcpListener),
-    Sorted(Door),
+    Sorted(ClientQueue),
 }
 
-impl Visitors {
+impl Incoming {
     async fn next(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match self {
             Self::All(socket) => socket.accept().await,
-            Self::Sorted(door) => door.next().await,
+            Self::Sorted(client_queue) => client_queue.next().await,
         }
     }
 }
@@ -210,7 +210,7 @@ impl Actor for Listener {
         myself: ActorRef<ListenerMsg>,
         arguments: ListenerArguments,
     ) -> Result<ListenerState, ActorProcessingErr> {
-        let visitors = arguments.listening.visitors()?;
+        let incoming = arguments.listening.incoming()?;
         let (gateway, clock) = (arguments.gateway.clone(), arguments.gateway.node.clock.clone());
         let mut status = arguments.status.clone();
         // The controller does not depend on this node's broker, and operators need it most when that is fenced.
@@ -222,7 +222,7 @@ impl Actor for Listener {
             // The first client already gets the stores that were set at run time.
             let _ = gateway.tls.refresh(&gateway.node).await;
             loop {
-                match visitors.next().await {
+                match incoming.next().await {
                     Ok((stream, address)) => {
                         let wait = creation_wait(&gateway);
                         if !wait.is_zero() {

@@ -42,12 +42,12 @@ pub trait Takeover: Send + Sync + Debug + 'static {
 
 /// The queue of connections that were not taken over. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct Door {
+pub(crate) struct ClientQueue {
     clients: Arc<Mutex<mpsc::Receiver<(TcpStream, SocketAddr)>>>,
     _sorting: Arc<TaskGuard<()>>,
 }
 
-impl Door {
+impl ClientQueue {
     /// Opens it on the current runtime.
     pub(crate) fn open(
         socket: std::net::TcpListener,

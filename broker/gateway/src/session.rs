@@ -20,7 +20,7 @@ mod client;
 mod plan;
 mod watched;
 
-pub use client::{EntryId, Found, Told, TopicRef, Wanted};
+pub use client::{EntryId, Found, Reported, TopicRef, Wanted};
 use plan::Scope;
 pub use plan::{Plan, Source, Visit};
 pub use watched::Conditions;

@@ -29,7 +29,7 @@ mod schedule;
 
 use exposition::Labels;
 use instances::Instances;
-use schedule::Turn;
+use schedule::Schedule;
 
 /// The text that one push may become, in bytes.
 const TEXT_MAX_BYTES: usize = 4 << 20;
@@ -92,7 +92,7 @@ impl Telemetry {
         }
         let mut state = self.lock();
         let offer = state.offer(image, &client);
-        state.instances.turn(&client, &offer, now).ask(now)?;
+        state.instances.schedule(&client, &offer, now).ask(now)?;
         Ok(offer)
     }
 
@@ -115,8 +115,8 @@ impl Telemetry {
         let compression = {
             let mut state = self.lock();
             let offer = state.offer(image, &client);
-            let turn = state.instances.turn(&client, &offer, now);
-            turn.push(push, max_bytes, now)?
+            let schedule = state.instances.schedule(&client, &offer, now);
+            schedule.push(push, max_bytes, now)?
         };
         if push.metrics.is_empty() {
             return Ok(());

@@ -8,7 +8,7 @@ use odeon_model::{Offset, TopicPartition};
 use odeon_records::{Limits, RecordView, RecordsError, check_crc, records};
 
 use super::fetch::{Fetched, Transactions, Whole};
-use super::{Consumer, Isolation, Position, Start, TROUBLE};
+use super::{Consumer, Isolation, Position, Start, UNRESPONSIVE_WAIT};
 use crate::ClientError;
 
 /// What one fetch returned for one partition. The batches are checked and decoded only as they are read, which
@@ -142,7 +142,7 @@ impl Consumer {
                 self.take(done)?;
                 has_waited = true;
             }
-            let asked = clock::timeout(&*clock, max_wait.max(TROUBLE), self.ask()).await;
+            let asked = clock::timeout(&*clock, max_wait.max(UNRESPONSIVE_WAIT), self.ask()).await;
             let next_try = asked.unwrap_or(Ok(Duration::ZERO))?;
             while let Some(fetched) = self.next_fetched() {
                 if let Some(batches) = self.pass(fetched) {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use odeon_kernel::{TaskGuard, clock};
 use odeon_model::{ErrorCode, Offset, TopicPartition};
 
-use super::group::Ties;
-use super::{Consumer, Start, TROUBLE};
+use super::group::GroupHandle;
+use super::{Consumer, Start, UNRESPONSIVE_WAIT};
 use crate::committed::{self, CommittedOffset, GroupMetadata, Offsets};
 use crate::retry::to_the_end;
 use crate::{ClientError, OffsetSpec};
@@ -114,9 +114,9 @@ impl Consumer {
     pub async fn commit_async(&mut self) -> Result<(), ClientError> {
         let before = self.end_commit().await;
         let offsets = self.to_commit(self.positions());
-        let mut ties = self.begin_commit()?;
+        let mut handle = self.begin_commit()?;
         let ids = self.topic_ids();
-        let commit = async move { ties.commit(&offsets, &ids).await };
+        let commit = async move { handle.commit(&offsets, &ids).await };
         self.committing = Some(TaskGuard::spawn(commit));
         before
     }
@@ -152,10 +152,10 @@ impl Consumer {
         offsets.collect()
     }
 
-    fn begin_commit(&mut self) -> Result<Ties, ClientError> {
+    fn begin_commit(&mut self) -> Result<GroupHandle, ClientError> {
         let group = self.group.as_ref().ok_or_else(no_group)?;
         self.committed_at = self.client.clock().monotonic();
-        Ok(group.ties.clone())
+        Ok(group.handle.clone())
     }
 
     /// Returns this consumer's identity in its group, for [`Transaction::send_offsets`].
@@ -172,8 +172,8 @@ impl Consumer {
             return Err(ClientError::InvalidConfig(message.to_owned()));
         }
         Ok(GroupMetadata {
-            coordinator: group.ties.coordinator.clone(),
-            committer: group.ties.committer(),
+            coordinator: group.handle.coordinator.clone(),
+            committer: group.handle.committer(),
             topic_ids: self.topic_ids(),
         })
     }
@@ -189,7 +189,7 @@ impl Consumer {
     pub async fn seek_to_committed(&mut self) -> Result<(), ClientError> {
         let group = self.group.as_mut().ok_or_else(no_group)?;
         let partitions: Vec<_> = self.positions.keys().cloned().collect();
-        let known = committed::fetch(&mut group.ties.coordinator, Some(&partitions)).await?;
+        let known = committed::fetch(&mut group.handle.coordinator, Some(&partitions)).await?;
         for partition in &partitions {
             let committed = known.get(partition).map(|one| Start::At(one.offset));
             let began = self.positions.get(partition);
@@ -219,7 +219,7 @@ impl Consumer {
             .collect();
         let topics: Vec<_> = starts.chunk_by(|a, b| a.0.topic == b.0.topic).collect();
         for starts in topics {
-            let limit = TROUBLE / 2;
+            let limit = UNRESPONSIVE_WAIT / 2;
             let result = clock::timeout(&*clock, limit, self.commit_at(starts.to_vec())).await;
             let result = result.unwrap_or_else(|_| {
                 Err(ClientError::timeout("the commit of the starting offset", limit))
@@ -258,11 +258,11 @@ impl Consumer {
             return Ok(());
         }
         let group = self.group.as_ref().ok_or_else(no_group)?;
-        let (mut coordinator, asked) = (group.ties.coordinator.clone(), wanted.to_vec());
+        let (mut coordinator, asked) = (group.handle.coordinator.clone(), wanted.to_vec());
         let what = format!("offsets of group '{}'", coordinator.key);
         let asked = async move { committed::fetch_now(&mut coordinator, &asked).await };
         // An unresponsive coordinator must not use up the time of the whole poll.
-        let (clock, limit) = (Arc::clone(self.client.clock()), TROUBLE / 2);
+        let (clock, limit) = (Arc::clone(self.client.clock()), UNRESPONSIVE_WAIT / 2);
         let in_time = clock::timeout(&*clock, limit, to_the_end(asked)).await;
         let answers = in_time.unwrap_or_else(|_| Err(ClientError::timeout(what, limit)));
         let mut failure = Ok(());

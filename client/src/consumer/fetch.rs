@@ -23,13 +23,13 @@ pub(super) const FIRST_VERSION_WITH_LAST_EPOCH: i16 = 12;
 
 /// An offset, and the leader epoch of the record before it, or -1 if unknown. A broker detects truncation by it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct FetchPosition {
     pub(super) offset: Offset,
     pub(super) epoch: LeaderEpoch,
 }
 
 /// The partitions of one fetch, with their positions.
-pub(super) type Wanted = BTreeMap<TopicPartition, Place>;
+pub(super) type Wanted = BTreeMap<TopicPartition, FetchPosition>;
 
 /// Returns the request for `wanted`, and the newest version that can carry it. Brokers fill a response in request
 /// order up to a limit, so the request starts after `served`, and no partition starves.
@@ -95,7 +95,7 @@ pub(super) struct Fetched {
     pub(super) batches: Vec<Whole>,
     pub(super) aborted: Vec<AbortedTransaction>,
     /// The offset to which the log was truncated. Records that were read after it are no longer in the log.
-    pub(super) cut_at: Option<Offset>,
+    pub(super) truncated_at: Option<Offset>,
 }
 
 /// A complete batch or, as the last element, the error that ended the decoding.
@@ -103,9 +103,9 @@ pub(super) type Whole = Result<(BatchHeader, Bytes), RecordsError>;
 
 impl Fetched {
     /// The position after the last batch.
-    pub(super) fn end(&self) -> Place {
+    pub(super) fn end(&self) -> FetchPosition {
         let last = self.batches.iter().flatten().next_back();
-        Place {
+        FetchPosition {
             offset: last.map_or(self.asked, |(header, _)| header.next_offset()),
             epoch: last.map_or(-1, |(header, _)| header.partition_leader_epoch),
         }
@@ -119,7 +119,7 @@ fn whole_batches(records: Bytes) -> Vec<Whole> {
 }
 
 /// Splits a response by partition, and drops partitions that were not requested.
-pub(super) fn take_apart(
+pub(super) fn split_response(
     response: FetchResponse,
     wanted: &Wanted,
     cluster: &Cluster,
@@ -143,7 +143,7 @@ pub(super) fn take_apart(
             let Some(asked) = wanted.get(&partition) else {
                 continue;
             };
-            let cut_at = answer.diverging_epoch.end_offset;
+            let truncated_at = answer.diverging_epoch.end_offset;
             let records = answer.records.unwrap_or_default();
             fetched.push(Fetched {
                 partition,
@@ -154,7 +154,7 @@ pub(super) fn take_apart(
                 size_bytes: records.len(),
                 batches: whole_batches(records),
                 aborted: answer.aborted_transactions.unwrap_or_default(),
-                cut_at: (cut_at >= 0).then_some(cut_at),
+                truncated_at: (truncated_at >= 0).then_some(truncated_at),
             });
         }
     }

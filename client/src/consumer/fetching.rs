@@ -11,7 +11,9 @@ use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
 use odeon_protocol::messages::FetchRequest;
 
 use super::fetch::{self, Fetched, Wanted};
-use super::{ConsumedRecord, Consumer, ConsumerConfig, Done, LONG, OffsetReset, Place, Start};
+use super::{
+    ConsumedRecord, Consumer, ConsumerConfig, Done, FetchPosition, LONG, OffsetReset, Start,
+};
 use crate::ClientError;
 use crate::error::check;
 
@@ -60,7 +62,7 @@ impl Consumer {
     /// Sends the fetches. Partitions whose leader must be checked first are added to `doubtful` instead.
     async fn fetch_from_leaders(
         &mut self,
-        idle: Vec<(TopicPartition, Place)>,
+        idle: Vec<(TopicPartition, FetchPosition)>,
         doubtful: &mut Vec<TopicPartition>,
     ) -> Result<Duration, ClientError> {
         let mut again = LONG;
@@ -166,7 +168,7 @@ impl Consumer {
             Err(_) if must_resend => return Ok(()),
             Err(error) => return self.fetch_failed(done.node, &done.wanted, error),
         };
-        let mut results = fetch::take_apart(response, &done.wanted, &done.cluster);
+        let mut results = fetch::split_response(response, &done.wanted, &done.cluster);
         for fetched in results.iter().filter(|one| one.code.is_none()) {
             session.set_high_watermark(&fetched.partition, fetched.high_watermark);
         }
@@ -192,7 +194,7 @@ impl Consumer {
             if position.wanted().map(|place| place.offset) != Some(fetched.asked) {
                 continue;
             }
-            let is_truncated = fetched.cut_at.is_some_and(|end| end < fetched.asked);
+            let is_truncated = fetched.truncated_at.is_some_and(|end| end < fetched.asked);
             if (is_truncated || fetched.code == ErrorCode::OffsetOutOfRange)
                 && !position
                     .leader_check
@@ -200,14 +202,14 @@ impl Consumer {
             {
                 continue;
             }
-            if let Some(end) = fetched.cut_at
+            if let Some(end) = fetched.truncated_at
                 && end < fetched.asked
             {
                 failure = failure.and(self.handle_truncation(&fetched.partition, end));
-            } else if fetched.cut_at.is_some() {
+            } else if fetched.truncated_at.is_some() {
                 // No records were lost: the log just no longer has the epoch. The next fetch uses only the offset.
                 position.epoch = -1;
-                position.ahead = position.ahead.map(|ahead| Place { epoch: -1, ..ahead });
+                position.ahead = position.ahead.map(|ahead| FetchPosition { epoch: -1, ..ahead });
             } else if fetched.code.is_none() {
                 position.high_watermark = Some(fetched.high_watermark);
                 position.last_stable_offset =
@@ -273,10 +275,10 @@ impl Consumer {
     fn handle_truncation(
         &mut self,
         partition: &TopicPartition,
-        cut_at: Offset,
+        truncated_at: Offset,
     ) -> Result<(), ClientError> {
         if let Some(position) = self.positions.get_mut(partition)
-            && position.next.is_some_and(|next| next <= cut_at)
+            && position.next.is_some_and(|next| next <= truncated_at)
         {
             // Only prefetched records are affected.
             position.ahead = None;
@@ -285,18 +287,20 @@ impl Consumer {
         }
         if self.config.reset == OffsetReset::Error {
             self.put_off(partition, self.client.config().retry_backoff_max);
-            let (code, message) =
-                (ErrorCode::OffsetOutOfRange, format!("the log was truncated at offset {cut_at}"));
+            let (code, message) = (
+                ErrorCode::OffsetOutOfRange,
+                format!("the log was truncated at offset {truncated_at}"),
+            );
             let what = format!("read {partition}");
             return Err(ClientError::refused(what, code.code(), Some(message)));
         }
         tracing::warn!(
             %partition,
             group = self.group_id(),
-            offset = cut_at,
+            offset = truncated_at,
             "the partition's log was truncated; the consumer resumes at the given offset"
         );
-        self.seek(partition, Start::At(cut_at));
+        self.seek(partition, Start::At(truncated_at));
         Ok(())
     }
 

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! membership task (runs continuously)          consumer (acts during a poll)
-//!   publishes the target assignment (Standing) --> revokes and adds partitions
-//!   reports the owned partitions   <-- (Share) publishes the assignment that it has applied
+//!   publishes the target assignment (MemberState) --> revokes and adds partitions
+//!   reports the owned partitions   <-- (MemberAssignment) publishes the assignment that it has applied
 //! ```
 //!
 //! The consumer confirms an assignment only after it has stopped reading the revoked partitions, and only if that
@@ -23,10 +23,10 @@ mod handle;
 mod listener;
 mod state;
 
-pub(super) use handle::Ties;
+pub(super) use handle::GroupHandle;
 pub use listener::{Rebalance, RebalanceListener, Rebalanced};
-pub(super) use state::Attending;
-use state::{Attention, Seat, Share, Standing};
+pub(super) use state::PollGuard;
+use state::{MemberAssignment, MemberContext, MemberState, PollDeadline};
 
 /// The rebalance protocol of a consumer group (`group.protocol`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -130,28 +130,28 @@ impl GroupConfig {
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) config: GroupConfig,
-    pub(super) ties: Ties,
+    pub(super) handle: GroupHandle,
     task: Option<TaskGuard<()>>,
-    attention: Attention,
+    poll_deadline: PollDeadline,
 }
 
 impl Group {
     pub(super) fn new(client: Client, config: GroupConfig) -> Self {
-        let standing = Standing {
+        let state = MemberState {
             member_id: match config.protocol {
                 GroupProtocol::Consumer => Uuid::from_random(client.rng().bytes16()).to_string(),
                 // The coordinator assigns the member id.
                 GroupProtocol::Classic | GroupProtocol::Cooperative => String::new(),
             },
-            ..Standing::default()
+            ..MemberState::default()
         };
         Self {
-            attention: Attention::new(client.clock().clone()),
-            ties: Ties {
+            poll_deadline: PollDeadline::new(client.clock().clone()),
+            handle: GroupHandle {
                 coordinator: Coordinator::new(client, &config.group_id),
                 instance_id: config.instance_id.clone(),
-                standing: watch::Sender::new(standing),
-                held: watch::Sender::new(Share::default()),
+                state: watch::Sender::new(state),
+                held: watch::Sender::new(MemberAssignment::default()),
             },
             config,
             task: None,
@@ -159,8 +159,8 @@ impl Group {
     }
 
     /// Marks a poll as running until the guard is dropped, which suspends the poll deadline.
-    pub(super) fn attend(&self) -> Attending {
-        self.attention.pay()
+    pub(super) fn begin_poll(&self) -> PollGuard {
+        self.poll_deadline.begin_poll()
     }
 
     /// Starts the membership task, unless it is already started.
@@ -169,18 +169,18 @@ impl Group {
             return Ok(());
         }
         self.config.check()?;
-        self.ties.standing.send_modify(Standing::begin_anew);
-        let seat = Seat {
-            coordinator: self.ties.coordinator.clone(),
+        self.handle.state.send_modify(MemberState::reset);
+        let context = MemberContext {
+            coordinator: self.handle.coordinator.clone(),
             config: self.config.clone(),
-            standing: self.ties.standing.clone(),
-            held: self.ties.held.subscribe(),
-            attention: self.attention.clone(),
+            state: self.handle.state.clone(),
+            held: self.handle.held.subscribe(),
+            poll_deadline: self.poll_deadline.clone(),
         };
         self.task = Some(match self.config.protocol {
-            GroupProtocol::Consumer => TaskGuard::spawn(consumer::take_part(seat)),
+            GroupProtocol::Consumer => TaskGuard::spawn(consumer::run(context)),
             GroupProtocol::Classic | GroupProtocol::Cooperative => {
-                TaskGuard::spawn(classic::take_part(seat))
+                TaskGuard::spawn(classic::run(context))
             }
         });
         Ok(())
@@ -188,58 +188,58 @@ impl Group {
 
     /// Whether the target assignment differs from the applied one, or the membership has failed.
     pub(super) fn must_rebalance(&self) -> bool {
-        let ties = &self.ties;
-        !ties.standing.borrow().agrees_with(&ties.held.borrow())
+        let handle = &self.handle;
+        !handle.state.borrow().agrees_with(&handle.held.borrow())
     }
 
     /// Whether an assigned partition stays assigned at the next poll.
     pub(super) fn keeps(&self, partition: &TopicPartition) -> bool {
-        let share = &self.ties.standing.borrow().share;
+        let share = &self.handle.state.borrow().share;
         self.is_continuous(share)
             && share.partitions.as_ref().is_some_and(|all| all.contains(partition))
     }
 
     /// Completes when [`Group::must_rebalance`] is true.
     pub(super) fn watch(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut standing = self.ties.standing.subscribe();
-        let held = self.ties.held.borrow().clone();
+        let mut state = self.handle.state.subscribe();
+        let held = self.handle.held.borrow().clone();
         async move {
-            let _ = standing.wait_for(|now| !now.agrees_with(&held)).await;
+            let _ = state.wait_for(|now| !now.agrees_with(&held)).await;
         }
     }
 
     /// Whether the consumer has applied an assignment from the group.
     pub(super) fn has_assignment(&self) -> bool {
-        self.ties.held.borrow().partitions.is_some()
+        self.handle.held.borrow().partitions.is_some()
     }
 
     /// Returns the target assignment. The consumer calls [`Group::settle`] when it has applied it.
-    pub(super) fn share(&mut self) -> Result<Share, ClientError> {
-        let standing = self.ties.standing.borrow().clone();
-        match standing.failure {
+    pub(super) fn share(&mut self) -> Result<MemberAssignment, ClientError> {
+        let state = self.handle.state.borrow().clone();
+        match state.failure {
             Some(error) => {
                 // The next poll starts a new membership task.
                 self.task = None;
                 Err(error)
             }
-            None => Ok(standing.share),
+            None => Ok(state.share),
         }
     }
 
     /// Whether the consumer has stayed a member between its applied assignment and `share`.
-    pub(super) fn is_continuous(&self, share: &Share) -> bool {
-        self.ties.held.borrow().life == share.life
+    pub(super) fn is_continuous(&self, share: &MemberAssignment) -> bool {
+        self.handle.held.borrow().incarnation == share.incarnation
     }
 
     /// Marks `share` as applied, or returns `false` if the target has changed since. The membership task is notified
     /// immediately, because other members may be waiting for the revoked partitions.
-    pub(super) fn settle(&self, share: Share) -> bool {
+    pub(super) fn settle(&self, share: MemberAssignment) -> bool {
         let mut is_settled = false;
         // Holds the channel's lock, so that the membership task cannot change the target concurrently.
-        self.ties.standing.send_if_modified(|now| {
+        self.handle.state.send_if_modified(|now| {
             is_settled = now.agrees_with(&share);
             if is_settled {
-                self.ties.held.send_replace(share);
+                self.handle.held.send_replace(share);
             }
             false
         });
@@ -250,7 +250,7 @@ impl Group {
     pub(super) fn notify_listener(&self, change: Rebalance) -> Option<TaskGuard<()>> {
         let listener = self.config.listener.clone();
         let listener = listener.filter(|_| !change.partitions().is_empty())?;
-        let clock = SharedClock::clone(self.ties.coordinator.client.clock());
+        let clock = SharedClock::clone(self.handle.coordinator.client.clock());
         let limit = self.config.rebalance_timeout;
         let group = self.config.group_id.clone();
         let told = async move { listener.tell(&group, change, &*clock, limit).await };
@@ -263,13 +263,13 @@ impl Group {
         if self.task.take().is_none() {
             return Ok(());
         }
-        let member_id = self.ties.standing.borrow().member_id.clone();
+        let member_id = self.handle.state.borrow().member_id.clone();
         match self.config.protocol {
             GroupProtocol::Consumer => {
-                consumer::leave(&mut self.ties.coordinator, &self.config, &member_id).await
+                consumer::leave(&mut self.handle.coordinator, &self.config, &member_id).await
             }
             GroupProtocol::Classic | GroupProtocol::Cooperative => {
-                classic::leave(&mut self.ties.coordinator, &self.config, &member_id).await
+                classic::leave(&mut self.handle.coordinator, &self.config, &member_id).await
             }
         }
     }

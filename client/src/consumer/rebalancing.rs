@@ -8,7 +8,7 @@ use odeon_kernel::{TaskGuard, clock};
 use odeon_model::{Offset, TopicPartition};
 
 use super::group::Group;
-use super::{Consumer, GroupConfig, OffsetReset, Position, Rebalance, TROUBLE};
+use super::{Consumer, GroupConfig, OffsetReset, Position, Rebalance, UNRESPONSIVE_WAIT};
 use crate::ClientError;
 use crate::committed::{Offsets, TopicIds};
 use crate::retry::Deadline;
@@ -38,12 +38,12 @@ impl PendingLeave {
             None => Ok(()),
         };
         if self.group.config.auto_commit_interval.is_some() {
-            committed = self.group.ties.commit(&self.read, &self.topic_ids).await;
+            committed = self.group.handle.commit(&self.read, &self.topic_ids).await;
         }
         if let Some(task) = &mut self.listener_call {
             task.join().await;
         }
-        let change = match self.group.ties.is_member() {
+        let change = match self.group.handle.is_member() {
             true => Rebalance::Revoked(self.partitions.clone()),
             false => Rebalance::Lost(self.partitions.clone()),
         };
@@ -175,13 +175,13 @@ impl Consumer {
     /// poll to give up instead, or in a health check.
     pub fn coordinator_error(&self) -> Option<ClientError> {
         let timeout = self.client.config().api_timeout;
-        let error = self.group.as_ref()?.ties.coordinator.failing_for(timeout)?;
+        let error = self.group.as_ref()?.handle.coordinator.failing_for(timeout)?;
         Some(error.after_retries(timeout))
     }
 
     /// Resets the poll deadline, because the records of the last poll are still being processed.
-    pub(crate) fn attend(&self) {
-        drop(self.group.as_ref().map(Group::attend));
+    pub(crate) fn reset_poll_deadline(&self) {
+        drop(self.group.as_ref().map(Group::begin_poll));
     }
 
     /// Returns whether the consumer has its full assignment, either set manually or received from its group.
@@ -193,7 +193,7 @@ impl Consumer {
     /// Whether the consumer is a member of its group, and so may commit.
     pub(crate) fn is_member(&self) -> bool {
         let group = self.group.as_ref();
-        group.is_some_and(|group| group.ties.is_member())
+        group.is_some_and(|group| group.handle.is_member())
     }
 
     /// Whether the next poll revokes or adds partitions.
@@ -219,7 +219,7 @@ impl Consumer {
     ) -> Result<bool, ClientError> {
         if self.former.is_some() || self.leaving.is_some() {
             let clock = Arc::clone(self.client.clock());
-            let limit = deadline.left().max(TROUBLE);
+            let limit = deadline.left().max(UNRESPONSIVE_WAIT);
             let left = clock::timeout(&*clock, limit, Box::pin(self.leave_former()));
             if left.await.is_err() {
                 // Leaving continues in the background, and the next poll waits for it again.
@@ -231,7 +231,7 @@ impl Consumer {
             return Ok(true);
         };
         group.start()?;
-        let (is_member, interval) = (group.ties.is_member(), group.config.auto_commit_interval);
+        let (is_member, interval) = (group.handle.is_member(), group.config.auto_commit_interval);
         let now = self.client.clock().monotonic();
         let is_due =
             interval.is_some_and(|interval| now >= self.committed_at.saturating_add(interval));
@@ -239,7 +239,7 @@ impl Consumer {
         if (is_due || must_rebalance) && is_member {
             // A failed commit is only logged: at worst, a partition's next owner reads some records again.
             let clock = Arc::clone(self.client.clock());
-            let limit = deadline.left().max(TROUBLE);
+            let limit = deadline.left().max(UNRESPONSIVE_WAIT);
             let commit = Box::pin(self.commit_before(must_rebalance, interval.is_some()));
             match clock::timeout(&*clock, limit, commit).await {
                 Ok(Ok(())) => {}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use odeon_model::{NodeId, TopicPartition};
 
-use super::{Consumer, LONG, Start, TROUBLE};
+use super::{Consumer, LONG, Start, UNRESPONSIVE_WAIT};
 use crate::offsets::{Found, Wanted};
 use crate::retry::Outage;
 use crate::{ClientError, OffsetSpec};
@@ -60,7 +60,7 @@ impl Consumer {
         let (client, isolation) = (self.client.clone(), self.config.isolation);
         let mut found = Found::new();
         // One unresponsive leader must not make the poll discard the others' responses.
-        let limit = TROUBLE / 2;
+        let limit = UNRESPONSIVE_WAIT / 2;
         let asked = client.ask_leaders(&by_leader, isolation, limit, &mut found);
         match asked.await {
             Ok(None) => {}

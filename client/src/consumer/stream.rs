@@ -65,7 +65,7 @@ impl RecordStream {
 
 impl Reader {
     async fn next(&mut self) -> Result<ConsumedRecord, ClientError> {
-        self.consumer.attend();
+        self.consumer.reset_poll_deadline();
         if self.consumer.must_rebalance() {
             self.rewind();
         }

@@ -239,7 +239,7 @@ impl Member {
             }
         } else if !self.is_late {
             // Progress counts as a poll, because the next poll waits until the last one's records are delivered.
-            self.consumer.attend();
+            self.consumer.reset_poll_deadline();
             let partition = reply.origin.partition.clone();
             self.client.failed_batches().note_success(&self.config.group.group_id, &partition);
             self.acknowledged.insert(partition, reply.origin);

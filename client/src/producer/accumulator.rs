@@ -16,7 +16,7 @@ use odeon_records::HEADER_BYTES;
 
 use super::batch::{Batch, Identity, Order, Stamp};
 use super::metrics::ProducerMetrics;
-use super::record::{BatchWritten, Delivery, Fate, Outcome, Record, RecordRef};
+use super::record::{BatchWritten, Completion, Delivery, Outcome, Record, RecordRef};
 use super::transaction::Ongoing;
 use crate::ClientError;
 
@@ -41,7 +41,7 @@ pub(super) struct Rules {
 
 /// The memory and the creation time for a batch.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct Reservation {
     pub(super) permit: Permit,
     pub(super) now: Duration,
 }
@@ -49,10 +49,10 @@ pub(super) struct Room {
 /// The result of appending a record.
 #[derive(Debug)]
 pub(super) enum Appended {
-    /// The record is in a batch. `news` means that the sender must be woken.
-    Done { delivery: Delivery, news: bool },
+    /// The record is in a batch. `wakes_sender` means that the sender must be woken.
+    Done { delivery: Delivery, wakes_sender: bool },
     /// The record needs a new or larger batch. Retry with this many bytes of memory.
-    NeedsRoom(usize),
+    NeedsMemory(usize),
 }
 
 /// Where a partition's batches go now.
@@ -99,7 +99,7 @@ pub(super) struct Accumulator {
     /// The open transaction of a transactional producer.
     pub(super) transaction: Option<Ongoing>,
     /// What flushes wait for, by order.
-    unfinished: BTreeMap<Order, Arc<Fate>>,
+    unfinished: BTreeMap<Order, Arc<Completion>>,
     /// The buffers of finished batches, which are cheaper to reuse than to allocate.
     spare: Vec<Vec<u8>>,
     pub(super) metrics: ProducerMetrics,
@@ -108,17 +108,17 @@ pub(super) struct Accumulator {
 }
 
 impl Accumulator {
-    /// Adds a record to the last batch of `partition` of its topic, or to a new one in `room`.
+    /// Adds a record to the last batch of `partition` of its topic, or to a new one in `reservation`.
     pub(super) fn append(
         &mut self,
         partition: PartitionId,
         record: &Record,
         rules: &Rules,
         timestamp_ms: i64,
-        room: &mut Option<Room>,
+        reservation: &mut Option<Reservation>,
     ) -> Result<Appended, ClientError> {
         let borrowed = record.borrowed(timestamp_ms);
-        self.append_borrowed(&record.topic, partition, borrowed, rules, room)
+        self.append_borrowed(&record.topic, partition, borrowed, rules, reservation)
     }
 
     /// As [`Accumulator::append`], for a record that does not own its bytes.
@@ -128,7 +128,7 @@ impl Accumulator {
         partition: PartitionId,
         record: RecordRef<'_>,
         rules: &Rules,
-        room: &mut Option<Room>,
+        reservation: &mut Option<Reservation>,
     ) -> Result<Appended, ClientError> {
         if self.closed {
             return Err(ClientError::Closed);
@@ -140,21 +140,21 @@ impl Accumulator {
         let queue = &mut self.queues[place];
         let bytes = record.size_bytes();
         let limit = rules.batch_bytes.min(queue.most_bytes);
-        let mut news = false;
+        let mut wakes_sender = false;
         if let Some(last) = queue.batches.back_mut()
             && !last.has_room(bytes, limit)
             && !last.is_sealed()
         {
             last.seal();
-            news = true;
+            wakes_sender = true;
         }
         let usual = queue.usual_bytes.max(FIRST_BYTES).min(limit);
         let open = queue.batches.back_mut().filter(|last| !last.is_sealed());
         let lack =
             open.as_ref().map_or(usual.max(HEADER_BYTES + bytes), |last| last.lack(bytes, limit));
         if lack > 0 {
-            let Some(Room { permit, now }) = room.take() else {
-                return Ok(Appended::NeedsRoom(lack));
+            let Some(Reservation { permit, now }) = reservation.take() else {
+                return Ok(Appended::NeedsMemory(lack));
             };
             if let Some(last) = open {
                 last.grow(permit);
@@ -163,19 +163,19 @@ impl Accumulator {
                 let buffer = self.spare.pop().unwrap_or_default();
                 let partition = queue.partition.clone();
                 let batch = Batch::new(partition, order, now, vec![permit], buffer);
-                self.unfinished.insert(order, batch.fate());
+                self.unfinished.insert(order, batch.completion());
                 self.next_order += 1;
                 queue.batches.push_back(batch);
-                news = true;
+                wakes_sender = true;
             }
         }
         let last = queue.batches.back_mut().expect("a batch was just made sure of");
         let delivery = last.push(record)?;
         if last.size_bytes() >= limit {
             last.seal();
-            news = true;
+            wakes_sender = true;
         }
-        Ok(Appended::Done { delivery, news })
+        Ok(Appended::Done { delivery, wakes_sender })
     }
 
     fn place(&mut self, topic: &Arc<str>, partition: PartitionId) -> usize {
@@ -311,15 +311,15 @@ impl Accumulator {
     pub(super) fn replace(&mut self, batch: Batch, parts: Vec<Batch>) {
         self.land(&batch);
         self.unfinished.remove(&batch.order);
-        let mut fates = Vec::with_capacity(parts.len());
+        let mut completions = Vec::with_capacity(parts.len());
         let mut index = 0;
         for part in parts {
-            fates.push((index, part.fate()));
+            completions.push((index, part.completion()));
             index += part.len();
-            self.unfinished.insert(part.order, part.fate());
+            self.unfinished.insert(part.order, part.completion());
             self.requeue(part);
         }
-        batch.settle(Outcome::Parts(fates));
+        batch.settle(Outcome::Parts(completions));
     }
 
     /// A batch that was sent takes its old place again.
@@ -386,7 +386,7 @@ impl Accumulator {
     }
 
     /// The batches for which a flush that starts now must wait.
-    pub(super) fn unfinished(&self) -> Vec<Arc<Fate>> {
+    pub(super) fn unfinished(&self) -> Vec<Arc<Completion>> {
         self.unfinished.values().cloned().collect()
     }
 }

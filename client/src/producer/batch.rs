@@ -10,7 +10,7 @@ use odeon_records::{
     BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Limits, RecordsError, batch_crc, records,
 };
 
-use super::record::{Delivery, Fate, Outcome, RecordRef};
+use super::record::{Completion, Delivery, Outcome, RecordRef};
 use crate::ClientError;
 
 /// The producer id and epoch, by which a broker recognizes duplicate batches.
@@ -83,7 +83,7 @@ pub(super) struct Batch {
     built: Option<Bytes>,
     /// Its size before compression, once it is built.
     pub(super) unpacked_bytes: usize,
-    fate: Arc<Fate>,
+    completion: Arc<Completion>,
     /// What its bytes are charged to.
     memory: Vec<Permit>,
 }
@@ -97,7 +97,7 @@ impl Batch {
         buffer: Vec<u8>,
     ) -> Self {
         Self {
-            fate: Arc::new(Fate::new(partition.clone())),
+            completion: Arc::new(Completion::new(partition.clone())),
             partition,
             order,
             created,
@@ -141,7 +141,7 @@ impl Batch {
         self.builder.push(record.timestamp_ms, record.key, record.value, record.headers)?;
         let index = self.records;
         self.records += 1;
-        Ok(Delivery { batch: self.fate(), index })
+        Ok(Delivery { batch: self.completion(), index })
     }
 
     /// The records in it.
@@ -238,13 +238,13 @@ impl Batch {
     }
 
     /// The shared handle on which the batch's outcome is published.
-    pub(super) fn fate(&self) -> Arc<Fate> {
-        Arc::clone(&self.fate)
+    pub(super) fn completion(&self) -> Arc<Completion> {
+        Arc::clone(&self.completion)
     }
 
     /// Publishes the outcome to the records' senders. Returns the buffer for reuse, unless it is still shared.
     pub(super) fn settle(mut self, outcome: Outcome) -> Option<Vec<u8>> {
-        self.fate.settle(outcome);
+        self.completion.settle(outcome);
         let mut buffer = self.built.take()?.try_into_mut().ok()?;
         buffer.clear();
         Some(buffer.into())
@@ -254,7 +254,7 @@ impl Batch {
 impl Drop for Batch {
     /// Fails the records of an unfinished batch, which will never be sent.
     fn drop(&mut self) {
-        self.fate.settle(Outcome::Over(Err(ClientError::Closed)));
+        self.completion.settle(Outcome::Over(Err(ClientError::Closed)));
     }
 }
 

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use odeon_model::TopicPartition;
 use odeon_records::HEADER_BYTES;
 
-use super::accumulator::{Appended, Room};
-use super::record::{Fate, Outcome};
+use super::accumulator::{Appended, Reservation};
+use super::record::{Completion, Outcome};
 use super::{Delivery, Producer, RecordMetadata, RecordRef};
 use crate::ClientError;
 
 /// The pending result of [`Producer::enqueue_all`]. Dropping it does not cancel the records.
 #[derive(Debug, Default)]
 pub struct Deliveries {
-    batches: Vec<Arc<Fate>>,
+    batches: Vec<Arc<Completion>>,
     last: Option<Delivery>,
 }
 
@@ -79,15 +79,15 @@ impl Producer {
         records: &mut std::iter::Peekable<impl Iterator<Item = RecordRef<'a>>>,
     ) -> Result<Deliveries, ClientError> {
         let mut deliveries = Deliveries::default();
-        let mut room = None;
+        let mut reservation = None;
         loop {
-            let lack = self.fill(partition, records, &mut room, &mut deliveries);
+            let lack = self.fill(partition, records, &mut reservation, &mut deliveries);
             self.shared.wake.notify_one();
             let Some(bytes) = lack? else {
                 return Ok(deliveries);
             };
             let permit = self.memory(bytes as u64).await?;
-            room = Some(Room { permit, now: self.client.clock().monotonic() });
+            reservation = Some(Reservation { permit, now: self.client.clock().monotonic() });
         }
     }
 
@@ -96,7 +96,7 @@ impl Producer {
         &self,
         partition: &TopicPartition,
         records: &mut std::iter::Peekable<impl Iterator<Item = RecordRef<'a>>>,
-        room: &mut Option<Room>,
+        reservation: &mut Option<Reservation>,
         deliveries: &mut Deliveries,
     ) -> Result<Option<usize>, ClientError> {
         let (rules, mut accumulator) = (&self.shared.rules, self.shared.lock());
@@ -110,10 +110,10 @@ impl Producer {
                 partition.partition,
                 *record,
                 rules,
-                room,
+                reservation,
             )? {
                 Appended::Done { delivery, .. } => deliveries.add(delivery),
-                Appended::NeedsRoom(bytes) => return Ok(Some(bytes)),
+                Appended::NeedsMemory(bytes) => return Ok(Some(bytes)),
             }
             records.next();
         }

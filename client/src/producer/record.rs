@@ -178,18 +178,18 @@ pub(super) enum Outcome {
     /// The batch was written, or has failed permanently.
     Over(Result<BatchWritten, ClientError>),
     /// The batch was split. Lists each part with the index of its first record; never empty.
-    Parts(Vec<(i32, Arc<Fate>)>),
+    Parts(Vec<(i32, Arc<Completion>)>),
 }
 
 /// The pending outcome of a batch, shared by the deliveries of its records.
 #[derive(Debug)]
-pub(super) struct Fate {
+pub(super) struct Completion {
     partition: TopicPartition,
     outcome: OnceLock<Outcome>,
     known: Notify,
 }
 
-impl Fate {
+impl Completion {
     pub(super) fn new(partition: TopicPartition) -> Self {
         Self { partition, outcome: OnceLock::new(), known: Notify::new() }
     }
@@ -234,7 +234,7 @@ impl Fate {
 /// record. Awaiting it is the same as [`wait`](Self::wait).
 #[derive(Debug)]
 pub struct Delivery {
-    pub(super) batch: Arc<Fate>,
+    pub(super) batch: Arc<Completion>,
     /// The record's index in the batch.
     pub(super) index: i32,
 }
@@ -279,7 +279,7 @@ impl Delivery {
     }
 
     /// Follows splits to the batch that now holds the record, and returns it with the record's index in it.
-    fn place(&self) -> (&Fate, i32) {
+    fn place(&self) -> (&Completion, i32) {
         let (mut batch, mut index) = (&*self.batch, self.index);
         while let Some(Outcome::Parts(parts)) = batch.outcome.get() {
             let part = parts.iter().rfind(|(first, _)| *first <= index);

@@ -65,7 +65,7 @@ pub(super) fn build(
 
 /// The broker's result for one batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Verdict {
+pub(super) struct BatchResult {
     pub(super) code: ErrorCode,
     pub(super) message: Option<String>,
     pub(super) base_offset: i64,
@@ -74,26 +74,26 @@ pub(super) struct Verdict {
 
 /// The results of a response, by topic (name or id, depending on the version) and partition.
 #[derive(Debug, Default)]
-pub(super) struct Verdicts {
-    by_name: HashMap<(String, PartitionId), Verdict>,
-    by_id: HashMap<(TopicId, PartitionId), Verdict>,
+pub(super) struct BatchResults {
+    by_name: HashMap<(String, PartitionId), BatchResult>,
+    by_id: HashMap<(TopicId, PartitionId), BatchResult>,
 }
 
-impl Verdicts {
+impl BatchResults {
     pub(super) fn read(response: ProduceResponse) -> Self {
-        let mut verdicts = Self::default();
+        let mut results = Self::default();
         for topic in response.responses {
             for answer in topic.partition_responses {
                 let index = answer.index;
-                let verdict = Verdict::read(answer);
+                let result = BatchResult::read(answer);
                 if topic.topic_id.is_zero() {
-                    verdicts.by_name.insert((topic.name.clone(), index), verdict);
+                    results.by_name.insert((topic.name.clone(), index), result);
                 } else {
-                    verdicts.by_id.insert((topic.topic_id, index), verdict);
+                    results.by_id.insert((topic.topic_id, index), result);
                 }
             }
         }
-        verdicts
+        results
     }
 
     /// Takes a batch's result. `ids` are the topic ids that the request named.
@@ -101,7 +101,7 @@ impl Verdicts {
         &mut self,
         batch: &Batch,
         ids: &HashMap<Arc<str>, TopicId>,
-    ) -> Option<Verdict> {
+    ) -> Option<BatchResult> {
         let partition = &batch.partition;
         let name = (partition.topic.to_string(), partition.partition);
         self.by_name.remove(&name).or_else(|| {
@@ -111,7 +111,7 @@ impl Verdicts {
     }
 }
 
-impl Verdict {
+impl BatchResult {
     /// Whether the producer's previous transaction is still ending.
     pub(super) fn is_early(&self) -> bool {
         self.code == ErrorCode::ConcurrentTransactions

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use super::batch::{Batch, Identity, Stamp};
 use super::record::BatchWritten;
-use super::request::{Verdicts, build};
+use super::request::{BatchResults, build};
 use super::transaction::Ongoing;
 use super::{Acks, ProducerConfig, Shared, Target};
 use crate::client::found;
@@ -127,7 +127,7 @@ impl Sender {
             let now = self.now();
             let wake = self.step(now);
             if self.is_over() {
-                return self.see_off().await;
+                return self.drain_connections().await;
             }
             let pause = wake.map_or(Duration::from_secs(3600), |at| at.saturating_sub(now));
             let clock = Arc::clone(self.client.clock());
@@ -149,7 +149,7 @@ impl Sender {
     }
 
     /// With `acks=0`, only the response to a later request proves that the broker has read the batches.
-    async fn see_off(&self) {
+    async fn drain_connections(&self) {
         if self.config.acks != Acks::None {
             return;
         }
@@ -165,7 +165,7 @@ impl Sender {
     fn step(&mut self, now: Duration) -> Option<Duration> {
         self.drop_aborted();
         self.expire(now);
-        let mut wake = self.care_for_identity(now);
+        let mut wake = self.maintain_identity(now);
         let Some(identity) = self.identity() else {
             let expiry = self.shared.lock().next_expiry(&self.shared.rules);
             return earlier(wake, expiry);
@@ -207,7 +207,7 @@ impl Sender {
     /// Fails a batch.
     fn give_up(&mut self, batch: Batch, error: ClientError) {
         if batch.stamp.is_some() {
-            self.leave_identity();
+            self.abandon_identity();
         }
         self.shared.lock().finish(batch, Err(error));
     }
@@ -259,7 +259,7 @@ impl Sender {
         });
         if has_ended && self.config.acks == Acks::None {
             // With `acks=0`, a broker reports an error by disconnecting, so it may no longer be the leader.
-            self.forget_leads_of(id);
+            self.forget_leadership_of(id);
         }
         Target::Busy
     }
@@ -298,7 +298,7 @@ impl Sender {
                     batches.push(batch);
                 }
                 Err(error) => {
-                    self.leave_identity();
+                    self.abandon_identity();
                     self.shared.lock().finish(batch, Err(error.into()));
                 }
             }
@@ -378,7 +378,7 @@ impl Sender {
                         tracing::debug!(%error, transactional_id, broker = id, "producer failed to connect");
                         let pause = node.backoff.next_delay();
                         node.not_before = self.client.clock().monotonic() + pause;
-                        self.forget_leads_of(id);
+                        self.forget_leadership_of(id);
                         self.shared.lock().last_error = Some(error.to_string());
                         self.obstacles.brokers.insert(id, error);
                     }
@@ -387,7 +387,9 @@ impl Sender {
             Some(Event::Answered { node, batches, topic_ids, answer }) => {
                 self.landed(node);
                 match answer {
-                    Ok(response) => self.judge(batches, Verdicts::read(response), &topic_ids),
+                    Ok(response) => {
+                        self.apply_results(batches, BatchResults::read(response), &topic_ids)
+                    }
                     Err(error) => {
                         self.begin_transaction();
                         for batch in batches {
@@ -420,7 +422,7 @@ impl Sender {
     }
 
     /// The leader may be another broker by now.
-    fn forget_leads_of(&self, id: NodeId) {
+    fn forget_leadership_of(&self, id: NodeId) {
         for topic in self.client.cluster().topics() {
             let partitions = topic.partitions.iter();
             for one in partitions.filter(|one| one.leader == Some(id)) {
@@ -453,14 +455,14 @@ impl Sender {
 
     /// Abandons the producer id. The broker may have seen sequence numbers that are not sent again, or may wait for
     /// them, so later batches need new ones. A transaction gets them when it is aborted.
-    fn leave_identity(&mut self) {
+    fn abandon_identity(&mut self) {
         if let Identification::Have(_) = self.identification {
             self.identification = Identification::Leaving;
         }
     }
 
     /// Requests a producer id if one is needed. Returns when to do so, if that is later.
-    fn care_for_identity(&mut self, now: Duration) -> Option<Duration> {
+    fn maintain_identity(&mut self, now: Duration) -> Option<Duration> {
         if self.identification == Identification::Leaving {
             let mut accumulator = self.shared.lock();
             if !accumulator.nothing_in_flight() {

@@ -159,7 +159,7 @@ impl TransactionalProducer {
         if let Some(error) = &self.fenced {
             return Err(error.clone());
         }
-        let settled = self.go_on().await;
+        let settled = self.complete().await;
         if let Err(error @ ClientError::ProducerFenced(_)) = &settled {
             self.fenced = Some(error.clone());
         }
@@ -167,7 +167,7 @@ impl TransactionalProducer {
     }
 
     /// Drives the last transaction from its current state to its end.
-    async fn go_on(&mut self) -> Result<(), ClientError> {
+    async fn complete(&mut self) -> Result<(), ClientError> {
         loop {
             match self.stage {
                 Stage::Over => return self.aborted.take().map_or(Ok(()), Err),
@@ -243,14 +243,14 @@ impl TransactionalProducer {
 
     /// Does something without which the transaction must not be committed: whether it fails, or is
     /// dropped half-way and may be done or not.
-    async fn surely<T>(
+    async fn fail_unless_completed<T>(
         &self,
         work: impl Future<Output = Result<T, ClientError>>,
     ) -> Result<T, ClientError> {
-        let doubt = Doubt(self);
+        let guard = FailOnDrop(self);
         match work.await {
             Ok(done) => {
-                std::mem::forget(doubt);
+                std::mem::forget(guard);
                 Ok(done)
             }
             Err(error) => {
@@ -294,9 +294,9 @@ impl TransactionalProducer {
 }
 
 /// Fails the transaction when it is dropped, because a cancelled call has an unknown outcome.
-struct Doubt<'a>(&'a TransactionalProducer);
+struct FailOnDrop<'a>(&'a TransactionalProducer);
 
-impl Drop for Doubt<'_> {
+impl Drop for FailOnDrop<'_> {
     fn drop(&mut self) {
         self.0.fail(&ClientError::TransactionAborted { cause: None });
     }
@@ -360,7 +360,7 @@ impl Transaction<'_> {
     /// # Errors
     /// As [`Transaction::send`].
     pub async fn enqueue(&self, record: Record) -> Result<Delivery, ClientError> {
-        self.owner.surely(self.owner.enqueue(record)).await
+        self.owner.fail_unless_completed(self.owner.enqueue(record)).await
     }
 
     /// Commits consumer offsets as part of this transaction. Each is the offset of the next record to read. The
@@ -380,7 +380,7 @@ impl Transaction<'_> {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.owner.surely(self.owner.send_offsets(group, offsets)).await
+        self.owner.fail_unless_completed(self.owner.send_offsets(group, offsets)).await
     }
 
     /// Waits until all records are acknowledged, then commits. If a record failed, the transaction is aborted.
@@ -419,7 +419,7 @@ impl Transaction<'_> {
         self.owner.settle().await
     }
 
-    /// Enqueues records for one partition, like [`Producer::enqueue_all`](crate::Producer::enqueue_all).
+    /// Enqueues records for one partition, like [`Producer::enqueue_all`].
     ///
     /// # Errors
     /// As [`Transaction::send`].
@@ -434,7 +434,7 @@ impl Transaction<'_> {
             owner.add_partition(partition.clone()).await?;
             owner.producer.append_all(partition, &mut records).await
         };
-        owner.surely(enqueue).await
+        owner.fail_unless_completed(enqueue).await
     }
 
     /// As [`send_offsets`](Self::send_offsets), with a leader epoch and metadata for each offset.
@@ -449,7 +449,7 @@ impl Transaction<'_> {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.owner.surely(self.owner.send_offsets(group, offsets)).await
+        self.owner.fail_unless_completed(self.owner.send_offsets(group, offsets)).await
     }
 }
 

@@ -270,7 +270,7 @@ impl Member {
         }
         self.release_drained();
         while !self.partitions.is_empty() {
-            self.consumer.attend();
+            self.consumer.reset_poll_deadline();
             self.wait(DRAIN_TICK).await;
             self.release_drained();
         }

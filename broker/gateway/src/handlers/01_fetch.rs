@@ -37,7 +37,7 @@ use super::lookup;
 use super::read::{Read, carried, limits};
 use super::repeats::drop_fetch_repeats;
 use crate::context::RequestContext;
-use crate::session::{SessionRequest, Told, TopicRef, Wanted};
+use crate::session::{Reported, SessionRequest, TopicRef, Wanted};
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 4..=18;
@@ -107,9 +107,9 @@ fn respond(
         if let Ok(source) = &part.source {
             source.view.traffic.fetched(part.read.records.len());
         }
-        let told = part.told();
+        let reported = part.reported();
         let Part { wanted, read, nearer, .. } = part;
-        let mut data = partition_data(context, &wanted, read, told, committed, &mut endpoints);
+        let mut data = partition_data(context, &wanted, read, reported, committed, &mut endpoints);
         data.preferred_read_replica = nearer;
         match response.responses.last_mut() {
             Some(last) if last.topic_id == wanted.topic.id && *last.topic == *wanted.topic.name => {
@@ -138,16 +138,16 @@ fn partition_data(
     context: &RequestContext,
     wanted: &Wanted,
     read: Read,
-    told: Told,
+    reported: Reported,
     committed: bool,
     endpoints: &mut Vec<i32>,
 ) -> PartitionData {
     let mut data = PartitionData {
         partition_index: wanted.partition,
-        error_code: told.error_code,
-        high_watermark: if read.error.is_some() { -1 } else { told.high_watermark },
-        last_stable_offset: if read.error.is_some() { -1 } else { told.last_stable_offset },
-        log_start_offset: if read.error.is_some() { -1 } else { told.log_start_offset },
+        error_code: reported.error_code,
+        high_watermark: if read.error.is_some() { -1 } else { reported.high_watermark },
+        last_stable_offset: if read.error.is_some() { -1 } else { reported.last_stable_offset },
+        log_start_offset: if read.error.is_some() { -1 } else { reported.log_start_offset },
         // A `read_uncommitted` consumer needs no aborted transactions.
         aborted_transactions: (read.error.is_some() || committed).then_some(read.aborted),
         preferred_read_replica: -1,

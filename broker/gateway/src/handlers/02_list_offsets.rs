@@ -57,8 +57,8 @@ type Found = (i64, i64, i32);
 pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let committed = request.isolation_level == 1;
     let consumer = request.replica_id < 0;
-    let patience = if consumer { DISK_LIMIT } else { Duration::ZERO };
-    let waits_until = context.node().clock.monotonic() + patience;
+    let disk_wait = if consumer { DISK_LIMIT } else { Duration::ZERO };
+    let waits_until = context.node().clock.monotonic() + disk_wait;
     let mut asked = count(&request);
     let mut topics: Vec<ListOffsetsTopicResponse> = Vec::with_capacity(request.topics.len());
     let mut tiered = Vec::new();

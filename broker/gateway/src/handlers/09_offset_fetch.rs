@@ -101,7 +101,7 @@ async fn fetch(
     asked: Asked,
 ) -> Result<Vec<FetchedTopic>, ErrorCode> {
     let found = find(context, from, asked).await;
-    found.map_err(groups::as_members_know)
+    found.map_err(groups::member_error_code)
 }
 
 /// Fetches what is asked for, in place of the topics of `from`.

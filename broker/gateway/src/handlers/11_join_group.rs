@@ -54,7 +54,7 @@ pub async fn handle(context: &RequestContext, request: JoinGroupRequest) -> Join
 
 fn response(version: i16, reply: JoinReply) -> JoinGroupResponse {
     JoinGroupResponse {
-        error_code: groups::as_members_know(reply.error).code(),
+        error_code: groups::member_error_code(reply.error).code(),
         generation_id: reply.generation,
         protocol_type: reply.protocol_type,
         protocol_name: if version < 7 {

@@ -51,7 +51,7 @@ pub async fn handle(context: &RequestContext, request: SyncGroupRequest) -> Sync
 
 fn response(reply: SyncReply) -> SyncGroupResponse {
     SyncGroupResponse {
-        error_code: groups::as_members_know(reply.error).code(),
+        error_code: groups::member_error_code(reply.error).code(),
         protocol_type: reply.protocol_type,
         protocol_name: reply.protocol,
         assignment: reply.assignment,

@@ -41,18 +41,18 @@ pub async fn handle(
     // A topic that is named twice is answered once.
     let names = request.topics.iter().map(|topic| &*topic.name);
     let mut repeated = lookup::repeated(names);
-    let mut told = HashSet::new();
+    let mut reported = HashSet::new();
     let mut results: Vec<CreatableTopicResult> = Vec::with_capacity(request.topics.len());
     let (mut wanted, mut places) = (Vec::new(), Vec::new());
     for topic in request.topics {
         let name = topic.name.clone();
-        if told.contains(&name) {
+        if reported.contains(&name) {
             continue;
         }
         if let Some(name) = repeated.take(&name) {
             let message = Some("Duplicate topic name.".to_owned());
             results.push(refused(name.clone(), ErrorCode::InvalidRequest, message));
-            told.insert(name);
+            reported.insert(name);
         } else if !may_create_all && !context.allows_topic(Operation::Create, &name) {
             results.push(refused(name, ErrorCode::TopicAuthorizationFailed, None));
         } else if name == "__cluster_metadata" {

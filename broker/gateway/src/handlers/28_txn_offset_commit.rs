@@ -48,7 +48,7 @@ pub async fn handle(
         && !topics.is_empty()
     {
         let committed = commit(context, &coordinator, request, topics).await;
-        let committed = committed.map_err(|code| in_words_of(context.api_version, code));
+        let committed = committed.map_err(|code| error_code_for(context.api_version, code));
         groups::answer_offsets(&mut answers, committed);
     }
     TxnOffsetCommitResponse {
@@ -73,8 +73,8 @@ async fn commit(
     if guard.is_some() && transactions::asks(context, support) {
         let partition = [TopicPartition::new(OFFSETS_TOPIC, coordinator.partition())];
         let id = &request.transactional_id;
-        let vouched = transactions::vouch(context, id, producer, &partition, support).await;
-        if let Some(code) = vouched?.into_iter().find(|code| *code != ErrorCode::None) {
+        let verified = transactions::verify(context, id, producer, &partition, support).await;
+        if let Some(code) = verified?.into_iter().find(|code| *code != ErrorCode::None) {
             return Err(code);
         }
     }
@@ -93,7 +93,7 @@ async fn commit(
 
 /// Maps a transient error to a code that clients retry at the same coordinator. Clients before version 2 cannot
 /// handle COORDINATOR_LOAD_IN_PROGRESS.
-fn in_words_of(api_version: i16, code: ErrorCode) -> ErrorCode {
+fn error_code_for(api_version: i16, code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress => {
             match api_version {

@@ -14,7 +14,7 @@ use odeon_model::config::AlterOp;
 use odeon_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use odeon_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::configs::{Asked, alter};
+use super::configs::{Alteration, alter};
 use crate::context::RequestContext;
 use crate::response::brief;
 
@@ -26,7 +26,7 @@ pub async fn handle(
     context: &RequestContext,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let asked = request.resources.into_iter().map(|resource| Asked {
+    let requested = request.resources.into_iter().map(|resource| Alteration {
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
         operations: Ok(resource
@@ -39,12 +39,12 @@ pub async fn handle(
             })
             .collect()),
     });
-    let answers = alter(context, asked.collect(), true, request.validate_only).await;
-    let responses = answers.into_iter().map(|answer| AlterConfigsResourceResponse {
-        error_code: answer.code.code(),
-        error_message: answer.message.map(brief),
-        resource_type: answer.resource_type,
-        resource_name: answer.resource_name,
+    let outcomes = alter(context, requested.collect(), true, request.validate_only).await;
+    let responses = outcomes.into_iter().map(|outcome| AlterConfigsResourceResponse {
+        error_code: outcome.code.code(),
+        error_message: outcome.message.map(brief),
+        resource_type: outcome.resource_type,
+        resource_name: outcome.resource_name,
         ..Default::default()
     });
     AlterConfigsResponse { responses: responses.collect(), ..Default::default() }

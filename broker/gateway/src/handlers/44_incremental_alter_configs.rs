@@ -16,7 +16,7 @@ use odeon_protocol::messages::incremental_alter_configs_request::AlterableConfig
 use odeon_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use odeon_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use super::configs::{Asked, alter};
+use super::configs::{Alteration, alter};
 use crate::context::RequestContext;
 use crate::response::brief;
 
@@ -28,17 +28,17 @@ pub async fn handle(
     context: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let asked = request.resources.into_iter().map(|resource| Asked {
+    let requested = request.resources.into_iter().map(|resource| Alteration {
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
         operations: operations(resource.configs),
     });
-    let answers = alter(context, asked.collect(), false, request.validate_only).await;
-    let responses = answers.into_iter().map(|answer| AlterConfigsResourceResponse {
-        error_code: answer.code.code(),
-        error_message: answer.message.map(brief),
-        resource_type: answer.resource_type,
-        resource_name: answer.resource_name,
+    let outcomes = alter(context, requested.collect(), false, request.validate_only).await;
+    let responses = outcomes.into_iter().map(|outcome| AlterConfigsResourceResponse {
+        error_code: outcome.code.code(),
+        error_message: outcome.message.map(brief),
+        resource_type: outcome.resource_type,
+        resource_name: outcome.resource_name,
         ..Default::default()
     });
     IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }

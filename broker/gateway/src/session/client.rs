@@ -37,7 +37,7 @@ pub struct Wanted {
 
 /// The state last reported to the client, so that unchanged partitions can be omitted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Told {
+pub struct Reported {
     /// The high watermark.
     pub high_watermark: i64,
     /// The last stable offset.
@@ -48,7 +48,7 @@ pub struct Told {
     pub error_code: i16,
 }
 
-impl Told {
+impl Reported {
     /// The offset up to which a client may read, with `read_committed` isolation or without.
     pub fn readable_end(self, committed: bool) -> i64 {
         match committed {
@@ -62,7 +62,7 @@ impl Told {
 #[derive(Debug, Clone, Copy)]
 pub struct Found {
     /// The partition's offsets and error.
-    pub told: Told,
+    pub reported: Reported,
     /// Whether there are records, a diverging epoch or a preferred replica to send.
     pub has_payload: bool,
     /// Whether the fetch has `read_committed` isolation.
@@ -73,8 +73,8 @@ impl Found {
     /// Whether reading again finds the same until the partition changes. Records that did not fit are still to be
     /// sent, and an offset beyond the high watermark depends on the log end, which wakes no consumer.
     fn is_idle(self, fetch_offset: i64) -> bool {
-        let caught_up = self.told.readable_end(self.committed)..=self.told.high_watermark;
-        !self.has_payload && self.told.error_code == 0 && caught_up.contains(&fetch_offset)
+        let caught_up = self.reported.readable_end(self.committed)..=self.reported.high_watermark;
+        !self.has_payload && self.reported.error_code == 0 && caught_up.contains(&fetch_offset)
     }
 }
 
@@ -85,7 +85,7 @@ pub type EntryId = u64;
 #[derive(Debug)]
 pub(super) struct Entry<W> {
     pub(super) wanted: Wanted,
-    pub(super) told: Option<Told>,
+    pub(super) reported: Option<Reported>,
     /// Its position in the fetch order.
     pub(super) order: u64,
     /// How the session's owner watches it for changes.
@@ -117,7 +117,7 @@ impl<W: Default> Session<W> {
         });
         let entry = self.entries.entry(id).or_insert_with(|| Entry {
             wanted: wanted.clone(),
-            told: None,
+            reported: None,
             order: id,
             watch: W::default(),
         });
@@ -165,9 +165,9 @@ impl<W: Default> Session<W> {
         let Some(entry) = self.entries.get_mut(&id) else {
             return true;
         };
-        let has_changed = entry.told != Some(found.told);
+        let has_changed = entry.reported != Some(found.reported);
         // An error is repeated until it is gone, so it never counts as reported.
-        entry.told = (found.told.error_code == 0).then_some(found.told);
+        entry.reported = (found.reported.error_code == 0).then_some(found.reported);
         if found.has_payload {
             self.due.remove(&entry.order);
             self.counter += 1;

@@ -7,7 +7,7 @@ use odeon_kernel::locks::lock;
 use odeon_kernel::signal::Waiter;
 use odeon_model::ErrorCode;
 
-use super::client::{EntryId, Found, Told, Wanted};
+use super::client::{EntryId, Found, Reported, Wanted};
 use super::watched::{Conditions, Watched};
 
 /// The local replica that a partition is read from.
@@ -29,7 +29,7 @@ pub struct Visit {
     /// The client's fetch parameters.
     pub wanted: Wanted,
     /// The state last reported to the client.
-    pub told: Told,
+    pub reported: Reported,
     /// Where it is read, or why it cannot be.
     pub source: Result<Source, ErrorCode>,
 }
@@ -74,7 +74,7 @@ impl Plan {
             let visits = std::mem::take(wanted).into_iter().map(|wanted| Visit {
                 id: 0,
                 order: 0,
-                told: Told::default(),
+                reported: Reported::default(),
                 source: find(&wanted),
                 wanted,
             });

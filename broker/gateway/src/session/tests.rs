@@ -45,7 +45,7 @@ fn a_fetch_that_a_later_one_has_superseded_leaves_the_session_alone() {
     assert!(earlier.changed().is_some());
     let later = cache.plan_of(request(earlier.session_id, 1, vec![]), 1);
     assert!(earlier.changed().is_none());
-    let idle = Found { told: Told::default(), has_payload: false, committed: false };
+    let idle = Found { reported: Reported::default(), has_payload: false, committed: false };
     let mut ids = vec![1, 2];
     earlier.retain_to_send(&mut ids, |id| (*id, idle));
     let later = later.unwrap();

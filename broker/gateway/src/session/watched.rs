@@ -151,7 +151,7 @@ fn visit(id: EntryId, entry: &Entry<Watch>, source: Result<Source, ErrorCode>) -
         id,
         order: entry.order,
         wanted: entry.wanted.clone(),
-        told: entry.told.unwrap_or_default(),
+        reported: entry.reported.unwrap_or_default(),
         source,
     }
 }

@@ -8,7 +8,7 @@ use odeon_actors::client_metrics::ClientInstance;
 use odeon_model::Uuid;
 
 use super::exposition::Exposition;
-use super::{Offer, Turn};
+use super::{Offer, Schedule};
 
 /// Clients at most, as in Kafka.
 const INSTANCES_MAX: usize = 16_384;
@@ -21,8 +21,8 @@ const SWEEP: Duration = Duration::from_secs(1);
 struct Instance {
     /// The client's address and port. A new connection resets its schedule.
     connection: (String, u16),
-    turn: Turn,
-    heard: Duration,
+    schedule: Schedule,
+    last_seen: Duration,
     metrics: Arc<Exposition>,
 }
 
@@ -36,12 +36,12 @@ pub(super) struct Instances {
 
 impl Instances {
     /// Returns the schedule of a client that has sent a request. A new connection or subscription resets it.
-    pub(super) fn turn(
+    pub(super) fn schedule(
         &mut self,
         client: &ClientInstance<'_>,
         offer: &Offer,
         now: Duration,
-    ) -> &mut Turn {
+    ) -> &mut Schedule {
         self.sweep(now);
         if self.instances.len() >= INSTANCES_MAX
             && !self.instances.contains_key(&client.instance_id)
@@ -53,15 +53,15 @@ impl Instances {
         let place = self.instances.entry(client.instance_id);
         let instance = place.or_insert_with(|| Instance {
             connection: connection.clone(),
-            turn: Turn::new(offer),
-            heard: now,
+            schedule: Schedule::new(offer),
+            last_seen: now,
             metrics: Arc::default(),
         });
-        instance.heard = now;
-        if !instance.turn.is_of(offer) || instance.connection != connection {
-            (instance.turn, instance.connection) = (Turn::new(offer), connection);
+        instance.last_seen = now;
+        if !instance.schedule.is_of(offer) || instance.connection != connection {
+            (instance.schedule, instance.connection) = (Schedule::new(offer), connection);
         }
-        &mut instance.turn
+        &mut instance.schedule
     }
 
     /// Keeps what a client pushed in place of what it pushed before.
@@ -101,8 +101,9 @@ impl Instances {
             return;
         }
         self.swept = now;
-        let is_silent = |one: &Instance| now.saturating_sub(one.heard) > one.turn.patience();
-        let silent = self.instances.iter().filter(|(_, one)| is_silent(one));
+        let is_idle =
+            |one: &Instance| now.saturating_sub(one.last_seen) > one.schedule.idle_timeout();
+        let silent = self.instances.iter().filter(|(_, one)| is_idle(one));
         let silent: Vec<Uuid> = silent.map(|(id, _)| *id).collect();
         for id in silent {
             self.forget(id);
@@ -111,7 +112,7 @@ impl Instances {
 }
 
 fn oldest<'a>(instances: impl Iterator<Item = (&'a Uuid, &'a Instance)>) -> Option<Uuid> {
-    let oldest = instances.min_by_key(|(_, one)| one.heard);
+    let oldest = instances.min_by_key(|(_, one)| one.last_seen);
     oldest.map(|(id, _)| *id)
 }
 
@@ -142,7 +143,7 @@ mod tests {
             subscription_id: 0,
             demand: Demand { metrics: BTreeSet::new(), interval_ms: 3_600_000 },
         };
-        instances.turn(&client, &offer, now);
+        instances.schedule(&client, &offer, now);
     }
 
     fn metrics(bytes: usize) -> Exposition {

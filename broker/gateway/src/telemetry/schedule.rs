@@ -12,11 +12,11 @@ use super::Offer;
 ///
 /// Kafka: `ClientMetricsInstance`.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct Schedule {
     subscription_id: i32,
     interval: Duration,
     /// When it last asked or pushed in time.
-    spoke: Option<Duration>,
+    last_request: Option<Duration>,
     /// When it last pushed in time.
     pushed: Option<Duration>,
     /// It has requested the subscription since its last push. It may then push early, because clients jitter their
@@ -27,14 +27,14 @@ pub(super) struct Turn {
     has_ended: bool,
 }
 
-impl Turn {
+impl Schedule {
     /// A client that has done nothing yet.
     pub(super) fn new(offer: &Offer) -> Self {
         let interval_ms = u64::try_from(offer.demand.interval_ms).unwrap_or(0);
         Self {
             subscription_id: offer.subscription_id,
             interval: Duration::from_millis(interval_ms),
-            spoke: None,
+            last_request: None,
             pushed: None,
             has_asked: false,
             must_ask: false,
@@ -48,7 +48,7 @@ impl Turn {
     }
 
     /// How long the client may be idle before it is evicted.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn idle_timeout(&self) -> Duration {
         const LEAST: Duration = Duration::from_secs(60);
         LEAST.max(self.interval * 3)
     }
@@ -62,11 +62,11 @@ impl Turn {
     /// # Errors
     /// `THROTTLING_QUOTA_EXCEEDED`: too early.
     pub(super) fn ask(&mut self, now: Duration) -> Result<(), ErrorCode> {
-        if !self.must_ask && !self.is_due(self.spoke, now) {
+        if !self.must_ask && !self.is_due(self.last_request, now) {
             return Err(ErrorCode::ThrottlingQuotaExceeded);
         }
         (self.has_asked, self.must_ask) = (true, false);
-        self.spoke = Some(now);
+        self.last_request = Some(now);
         Ok(())
     }
 
@@ -89,7 +89,7 @@ impl Turn {
             return Err(ErrorCode::ThrottlingQuotaExceeded);
         }
         self.has_asked = false;
-        (self.spoke, self.pushed) = (Some(now), Some(now));
+        (self.last_request, self.pushed) = (Some(now), Some(now));
         if push.subscription_id != self.subscription_id {
             self.must_ask = true;
             return Err(ErrorCode::UnknownSubscriptionId);

@@ -42,7 +42,7 @@ fn fetched(asked: i64, parts: &[Vec<u8>], aborted: &[(i64, i64)]) -> Fetched {
                 ..Default::default()
             })
             .collect(),
-        cut_at: None,
+        truncated_at: None,
     }
 }
 
@@ -103,7 +103,7 @@ fn a_damaged_batch_is_an_error() {
 fn each_partition_has_its_turn_to_be_the_first() {
     let names = [("a", 0), ("a", 1), ("b", 0)];
     let names = names.map(|(topic, partition)| TopicPartition::new(topic, partition));
-    let begin = Place { offset: 0, epoch: -1 };
+    let begin = FetchPosition { offset: 0, epoch: -1 };
     let wanted: Wanted = names.iter().map(|one| (one.clone(), begin)).collect();
     let order = |served| {
         let (request, _) = build(&wanted, served, &Cluster::default(), &Default::default());

@@ -13,7 +13,7 @@ use odeon_model::{ErrorCode, TopicPartition};
 use odeon_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use odeon_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupRequest};
 
-use super::state::{Seat, Standing};
+use super::state::{MemberContext, MemberState};
 use super::{GroupConfig, GroupProtocol};
 use crate::ClientError;
 use crate::committed::Committer;
@@ -26,80 +26,80 @@ mod heartbeats;
 mod leader;
 
 pub(super) use heartbeats::leave;
-use heartbeats::{Word, beat};
-use leader::{Shared, share, watch_topics};
+use heartbeats::{Status, beat};
+use leader::{PartitionCounts, share, watch_topics};
 
 /// Runs the membership until the future is dropped or a permanent error occurs.
-pub(super) async fn take_part(mut seat: Seat) {
-    let client = seat.coordinator.client.clone();
+pub(super) async fn run(mut context: MemberContext) {
+    let client = context.coordinator.client.clone();
     // A join blocks its connection until the other members have joined, and must not delay commits.
-    seat.coordinator = seat.coordinator.with_own_connection();
-    let mut member = Member::new(seat);
+    context.coordinator = context.coordinator.with_own_connection();
+    let mut member = Member::new(context);
     loop {
         let claimed = match member.join().await {
             Ok(claimed) => claimed,
             Err(error) if error.is_retriable() => {
                 tracing::warn!(
                     %error,
-                    group = member.seat.config.group_id,
+                    group = member.context.config.group_id,
                     "failed to join the consumer group; retrying"
                 );
                 client.clock().sleep(client.config().retry_backoff_max).await;
                 continue;
             }
             Err(error) => {
-                member.standing.failure = Some(error);
+                member.state.failure = Some(error);
                 return member.publish();
             }
         };
-        let is_lost = member.stay(&claimed).await == Word::Lost;
-        if is_lost || !(member.is_cooperative() || member.lets_go().await) {
-            member.begin_anew();
+        let is_lost = member.wait_for_rebalance(&claimed).await == Status::Lost;
+        if is_lost || !(member.is_cooperative() || member.revoke_all().await) {
+            member.reset();
         }
     }
 }
 
 #[derive(Debug)]
 struct Member {
-    seat: Seat,
+    context: MemberContext,
     /// The state that is published to the consumer.
-    standing: Standing,
-    word: watch::Sender<Word>,
+    state: MemberState,
+    status: watch::Sender<Status>,
     heartbeats: Option<TaskGuard<()>>,
     /// On the group's leader, the task that watches the topics' partition counts.
     watching: Option<TaskGuard<()>>,
 }
 
 impl Member {
-    fn new(seat: Seat) -> Self {
-        let standing = seat.standing.borrow().clone();
+    fn new(context: MemberContext) -> Self {
+        let state = context.state.borrow().clone();
         Self {
-            standing,
-            seat,
-            word: watch::Sender::new(Word::Good),
+            state,
+            context,
+            status: watch::Sender::new(Status::Stable),
             heartbeats: None,
             watching: None,
         }
     }
 
     fn is_cooperative(&self) -> bool {
-        self.seat.config.protocol == GroupProtocol::Cooperative
+        self.context.config.protocol == GroupProtocol::Cooperative
     }
 
     fn publish(&self) {
-        self.seat.standing.send_replace(self.standing.clone());
+        self.context.state.send_replace(self.state.clone());
     }
 
-    fn begin_anew(&mut self) {
-        self.standing.begin_anew();
+    fn reset(&mut self) {
+        self.state.reset();
         self.publish();
     }
 
     /// The partitions that the consumer reads or may be about to read. No other member may get them yet.
     fn claimed(&self) -> BTreeSet<TopicPartition> {
-        let share = &self.standing.share;
-        let held = self.seat.held.borrow();
-        let held = held.partitions.iter().filter(|_| held.life == share.life);
+        let share = &self.state.share;
+        let held = self.context.held.borrow();
+        let held = held.partitions.iter().filter(|_| held.incarnation == share.incarnation);
         let all = held.chain(&share.partitions).flatten();
         all.cloned().collect()
     }
@@ -108,39 +108,39 @@ impl Member {
     /// that this member claimed.
     async fn join(&mut self) -> Result<BTreeSet<TopicPartition>, ClientError> {
         loop {
-            self.seat.regain_attention().await;
+            self.context.wait_for_poll().await;
             let claimed = self.claimed();
             let joined = self.send_join(&claimed).await?;
             match ErrorCode::from_code(joined.error_code) {
                 ErrorCode::None => {}
                 ErrorCode::MemberIdRequired => {
-                    self.standing.member_id = joined.member_id;
+                    self.state.member_id = joined.member_id;
                     self.publish();
                     continue;
                 }
                 ErrorCode::UnknownMemberId => {
-                    self.standing.member_id.clear();
-                    self.begin_anew();
+                    self.state.member_id.clear();
+                    self.reset();
                     continue;
                 }
                 ErrorCode::RebalanceInProgress => continue,
                 _ => {
-                    let what = format!("join group '{}'", self.seat.config.group_id);
+                    let what = format!("join group '{}'", self.context.config.group_id);
                     return Err(ClientError::refused(what, joined.error_code, None));
                 }
             }
-            self.standing.member_id.clone_from(&joined.member_id);
+            self.state.member_id.clone_from(&joined.member_id);
             let member = Committer {
                 generation: joined.generation_id,
                 member_id: joined.member_id.clone(),
-                instance_id: self.seat.config.instance_id.clone(),
+                instance_id: self.context.config.instance_id.clone(),
             };
             // From here on the session must be kept alive.
-            let beats = beat(self.seat.clone(), member.clone(), self.word.clone());
+            let beats = beat(self.context.clone(), member.clone(), self.status.clone());
             self.heartbeats = Some(TaskGuard::spawn(beats));
             if let Some(partitions) = self.sync(&member, joined).await? {
-                self.standing.epoch = member.generation;
-                self.standing.share.partitions = Some(partitions);
+                self.state.epoch = member.generation;
+                self.state.share.partitions = Some(partitions);
                 self.publish();
                 return Ok(claimed);
             }
@@ -153,10 +153,10 @@ impl Member {
     ) -> Result<JoinGroupResponse, ClientError> {
         (self.heartbeats, self.watching) = (None, None);
         // A new channel, because the previous heartbeat task may still publish a result.
-        self.word = watch::Sender::new(Word::Good);
-        let (config, member_id) = (&self.seat.config, &self.standing.member_id);
+        self.status = watch::Sender::new(Status::Stable);
+        let (config, member_id) = (&self.context.config, &self.state.member_id);
         let (name, generation) = match self.is_cooperative() {
-            true => (COOPERATIVE, self.standing.epoch),
+            true => (COOPERATIVE, self.state.epoch),
             false => (RANGE, 0),
         };
         let metadata = encode_subscription(&config.topics, claimed, generation)?;
@@ -175,8 +175,8 @@ impl Member {
             ..Default::default()
         };
         // The coordinator responds when all members have joined.
-        let timeout = patience(config);
-        self.seat
+        let timeout = join_timeout(config);
+        self.context
             .coordinator
             .call::<JoinGroupRequest>(i16::MAX, timeout, request, |answer| answer.error_code)
             .await
@@ -188,19 +188,19 @@ impl Member {
         member: &Committer,
         joined: JoinGroupResponse,
     ) -> Result<Option<BTreeSet<TopicPartition>>, ClientError> {
-        let client = self.seat.coordinator.client.clone();
+        let client = self.context.coordinator.client.clone();
         let leads = joined.leader == joined.member_id;
         let skips_assignment = joined.skip_assignment;
         let protocol = joined.protocol_name.clone().unwrap_or_default();
-        let (mut assignments, shared) = match leads {
-            true => share(&client, &self.seat.config.group_id, joined).await?,
-            false => (Vec::new(), Shared::new()),
+        let (mut assignments, counts) = match leads {
+            true => share(&client, &self.context.config.group_id, joined).await?,
+            false => (Vec::new(), PartitionCounts::new()),
         };
         if skips_assignment {
             // A static leader has returned. The assignment stays, but the leader must still watch for new partitions.
             assignments.clear();
         }
-        let config = &self.seat.config;
+        let config = &self.context.config;
         let request = |version| SyncGroupRequest {
             group_id: config.group_id.clone(),
             generation_id: member.generation,
@@ -211,16 +211,16 @@ impl Member {
             assignments: assignments.clone(),
             ..Default::default()
         };
-        let timeout = patience(config);
+        let timeout = join_timeout(config);
         let synced = self
-            .seat
+            .context
             .coordinator
             .call::<SyncGroupRequest>(i16::MAX, timeout, request, |answer| answer.error_code)
             .await?;
         match ErrorCode::from_code(synced.error_code) {
             ErrorCode::None => {
                 if leads {
-                    let watching = watch_topics(client, shared, self.word.clone());
+                    let watching = watch_topics(client, counts, self.status.clone());
                     self.watching = Some(TaskGuard::spawn(watching));
                 }
                 let partitions = decode_assignment(synced.assignment).map_err(|error| {
@@ -240,13 +240,13 @@ impl Member {
 
     /// Waits for a reason to rejoin: a heartbeat's result, or that the consumer has revoked the `claimed` partitions
     /// that move to other members.
-    async fn stay(&mut self, claimed: &BTreeSet<TopicPartition>) -> Word {
-        let share = &self.standing.share;
+    async fn wait_for_rebalance(&mut self, claimed: &BTreeSet<TopicPartition>) -> Status {
+        let share = &self.state.share;
         let keeps =
             |one: &TopicPartition| share.partitions.as_ref().is_some_and(|all| all.contains(one));
         let gives = !claimed.iter().all(keeps);
-        let (mut held, mut word) = (self.seat.held.clone(), self.word.subscribe());
-        let has_let_go = async {
+        let (mut held, mut status) = (self.context.held.clone(), self.status.subscribe());
+        let has_revoked = async {
             if gives {
                 let _ = held.wait_for(|held| held == share).await;
             } else {
@@ -255,27 +255,27 @@ impl Member {
         };
         tokio::select! {
             biased;
-            _ = word.wait_for(|word| *word != Word::Good) => {}
-            () = has_let_go => {}
+            _ = status.wait_for(|status| *status != Status::Stable) => {}
+            () = has_revoked => {}
         }
-        *self.word.borrow()
+        *self.status.borrow()
     }
 
     /// Makes the consumer revoke all partitions. Returns `false` if the membership is lost first.
-    async fn lets_go(&mut self) -> bool {
-        self.standing.share.partitions = None;
+    async fn revoke_all(&mut self) -> bool {
+        self.state.share.partitions = None;
         self.publish();
-        let (share, mut word) = (&self.standing.share, self.word.subscribe());
+        let (share, mut status) = (&self.state.share, self.status.subscribe());
         tokio::select! {
             biased;
-            has_let_go = self.seat.held.wait_for(|held| held == share) => has_let_go.is_ok(),
-            _ = word.wait_for(|word| *word == Word::Lost) => false,
+            has_revoked = self.context.held.wait_for(|held| held == share) => has_revoked.is_ok(),
+            _ = status.wait_for(|status| *status == Status::Lost) => false,
         }
     }
 }
 
 /// The timeout of JoinGroup and SyncGroup, which wait until the last member has joined or is removed.
-fn patience(config: &GroupConfig) -> Duration {
+fn join_timeout(config: &GroupConfig) -> Duration {
     let more = Duration::from_secs(5);
     config.rebalance_timeout.saturating_add(more)
 }

@@ -9,7 +9,7 @@ use odeon_model::ErrorCode;
 use odeon_protocol::messages::ConsumerGroupHeartbeatRequest;
 
 use super::GroupConfig;
-use super::state::Seat;
+use super::state::MemberContext;
 use crate::ClientError;
 use crate::coordinator::Coordinator;
 use crate::error::check;
@@ -19,23 +19,23 @@ mod heartbeat;
 use heartbeat::Member;
 
 /// Sends heartbeats until the future is dropped or a permanent error occurs.
-pub(super) async fn take_part(mut seat: Seat) {
-    let client = seat.coordinator.client.clone();
+pub(super) async fn run(mut context: MemberContext) {
+    let client = context.coordinator.client.clone();
     let clock = SharedClock::clone(client.clock());
     let config = client.config();
-    let mut member = Member::new(seat.standing.borrow().clone());
-    while member.standing.failure.is_none() {
-        if seat.has_lost_attention() {
-            member.begin_anew();
-            seat.standing.send_replace(member.standing.clone());
-            let member_id = &member.standing.member_id;
-            if let Err(error) = leave(&mut seat.coordinator, &seat.config, member_id).await {
-                tracing::debug!(%error, group = seat.config.group_id, "failed to leave the consumer group cleanly");
+    let mut member = Member::new(context.state.borrow().clone());
+    while member.state.failure.is_none() {
+        if context.has_missed_poll_deadline() {
+            member.reset();
+            context.state.send_replace(member.state.clone());
+            let member_id = &member.state.member_id;
+            if let Err(error) = leave(&mut context.coordinator, &context.config, member_id).await {
+                tracing::debug!(%error, group = context.config.group_id, "failed to leave the consumer group cleanly");
             }
-            seat.regain_attention().await;
+            context.wait_for_poll().await;
         }
-        let request = member.heartbeat(&seat.config, &seat.held.borrow_and_update());
-        let answer = seat.coordinator.call::<ConsumerGroupHeartbeatRequest>(
+        let request = member.heartbeat(&context.config, &context.held.borrow_and_update());
+        let answer = context.coordinator.call::<ConsumerGroupHeartbeatRequest>(
             i16::MAX,
             config.request_timeout,
             |_| request.clone(),
@@ -46,12 +46,12 @@ pub(super) async fn take_part(mut seat: Seat) {
             Ok(answer) => {
                 let interval_ms = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0);
                 pause = pause.max(Duration::from_millis(interval_ms));
-                member.hear(answer, &seat.config.group_id);
+                member.apply(answer, &context.config.group_id);
             }
             Err(error) if error.is_retriable() => {
-                tracing::debug!(%error, group = seat.config.group_id, "group heartbeat failed");
+                tracing::debug!(%error, group = context.config.group_id, "group heartbeat failed");
             }
-            Err(error) => member.standing.failure = Some(error),
+            Err(error) => member.state.failure = Some(error),
         }
         member.name_topics(&client.cluster());
         let unnamed = member.unnamed();
@@ -64,10 +64,10 @@ pub(super) async fn take_part(mut seat: Seat) {
                 pause = pause.min(config.retry_backoff_max);
             }
         }
-        seat.standing.send_replace(member.standing.clone());
+        context.state.send_replace(member.state.clone());
         tokio::select! {
             biased;
-            changed = seat.held.changed() => if changed.is_err() { return },
+            changed = context.held.changed() => if changed.is_err() { return },
             () = clock.sleep(pause) => {}
         }
     }
@@ -78,9 +78,9 @@ pub(super) async fn leave(
     config: &GroupConfig,
     member_id: &str,
 ) -> Result<(), ClientError> {
-    let farewell = heartbeat::farewell(member_id, config);
+    let leave_request = heartbeat::leave_request(member_id, config);
     let timeout = coordinator.client.config().request_timeout;
-    let request = |_| farewell.clone();
+    let request = |_| leave_request.clone();
     let left = coordinator
         .call::<ConsumerGroupHeartbeatRequest>(i16::MAX, timeout, request, |answer| {
             answer.error_code

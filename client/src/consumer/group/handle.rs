@@ -5,36 +5,36 @@
 use odeon_kernel::{clock, watch};
 use odeon_model::ErrorCode;
 
-use super::{Share, Standing};
+use super::{MemberAssignment, MemberState};
 use crate::ClientError;
 use crate::committed::{self, Committer, Offsets, TopicIds};
 use crate::coordinator::Coordinator;
 
 /// The membership state that a consumer shares with its background commits.
 #[derive(Debug, Clone)]
-pub(crate) struct Ties {
+pub(crate) struct GroupHandle {
     pub(crate) coordinator: Coordinator,
     pub(super) instance_id: Option<String>,
     /// The member's state and target assignment, published by the membership task.
-    pub(super) standing: watch::Sender<Standing>,
+    pub(super) state: watch::Sender<MemberState>,
     /// The assignment that the consumer has applied.
-    pub(super) held: watch::Sender<Share>,
+    pub(super) held: watch::Sender<MemberAssignment>,
 }
 
-impl Ties {
+impl GroupHandle {
     /// The identity for a commit. Its generation is 0, which is never valid, if the consumer has lost its partitions.
     pub(crate) fn committer(&self) -> Committer {
         Committer {
             generation: self.generation(),
-            member_id: self.standing.borrow().member_id.clone(),
+            member_id: self.state.borrow().member_id.clone(),
             instance_id: self.instance_id.clone(),
         }
     }
 
     fn generation(&self) -> i32 {
-        let standing = self.standing.borrow();
-        match standing.share.life == self.held.borrow().life {
-            true => standing.epoch,
+        let state = self.state.borrow();
+        match state.share.incarnation == self.held.borrow().incarnation {
+            true => state.epoch,
             false => 0,
         }
     }
@@ -70,13 +70,13 @@ impl Ties {
     /// Waits until the member's epoch differs from that of a rejected commit. Returns `false` if the membership is lost
     /// or the request timeout passes first.
     async fn wait_for_new_epoch(&self, committer: &Committer) -> bool {
-        let mut standing = self.standing.subscribe();
+        let mut state = self.state.subscribe();
         let client = &self.coordinator.client;
         let limit = client.config().request_timeout;
-        let is_new = |now: &Standing| now.epoch != committer.generation || now.failure.is_some();
-        let changed = standing.wait_for(is_new);
+        let is_new = |now: &MemberState| now.epoch != committer.generation || now.failure.is_some();
+        let changed = state.wait_for(is_new);
         let is_over = clock::timeout(&**client.clock(), limit, changed).await.is_err();
-        !is_over && self.is_member() && self.standing.borrow().failure.is_none()
+        !is_over && self.is_member() && self.state.borrow().failure.is_none()
     }
 }
 

@@ -37,8 +37,8 @@ fn ms(ms: u64) -> Duration {
 fn add(accumulator: &mut Accumulator, index: i32, bytes: usize, now: Duration) -> Delivery {
     let record = Record::to("t").value(vec![7; bytes]);
     let permit = ByteBudget::new(1 << 20).try_acquire(1).unwrap();
-    let mut room = Some(Room { permit, now });
-    match accumulator.append(index, &record, &rules(), 0, &mut room) {
+    let mut reservation = Some(Reservation { permit, now });
+    match accumulator.append(index, &record, &rules(), 0, &mut reservation) {
         Ok(Appended::Done { delivery, .. }) => delivery,
         other => panic!("{other:?}"),
     }
@@ -91,7 +91,7 @@ fn without_memory_no_batch_is_made() {
     let mut accumulator = Accumulator::default();
     let record = Record::to("t").value("x");
     let result = accumulator.append(0, &record, &rules(), 0, &mut None);
-    assert!(matches!(result, Ok(Appended::NeedsRoom(_))));
+    assert!(matches!(result, Ok(Appended::NeedsMemory(_))));
     accumulator.closed = true;
     let result = accumulator.append(0, &record, &rules(), 0, &mut None);
     assert!(matches!(result, Err(ClientError::Closed)));
@@ -102,13 +102,14 @@ fn a_batch_takes_more_memory_as_it_grows() {
     let rules = Rules { batch_bytes: 100_000, ..rules() };
     let budget = ByteBudget::new(1 << 20);
     let (mut accumulator, record) = (Accumulator::default(), Record::to("t").value(vec![7; 1000]));
-    let (mut room, mut taken) = (None, Vec::new());
+    let (mut reservation, mut taken) = (None, Vec::new());
     for _ in 0..90 {
-        let mut append = || accumulator.append(0, &record, &rules, 0, &mut room);
-        if let Ok(Appended::NeedsRoom(bytes)) = append() {
+        let mut append = || accumulator.append(0, &record, &rules, 0, &mut reservation);
+        if let Ok(Appended::NeedsMemory(bytes)) = append() {
             taken.push(bytes);
-            room = budget.try_acquire(bytes as u64).map(|permit| Room { permit, now: ms(0) });
-            let added = accumulator.append(0, &record, &rules, 0, &mut room);
+            reservation =
+                budget.try_acquire(bytes as u64).map(|permit| Reservation { permit, now: ms(0) });
+            let added = accumulator.append(0, &record, &rules, 0, &mut reservation);
             assert!(matches!(added, Ok(Appended::Done { .. })));
         }
     }
@@ -329,8 +330,8 @@ fn fill(accumulator: &mut Accumulator, count: usize) -> Vec<Delivery> {
     let added = (0..count).map(|_| {
         let permit = ByteBudget::new(1 << 20).try_acquire(10_000).unwrap();
         let now = ms(0);
-        let mut room = Some(Room { permit, now });
-        match accumulator.append(0, &record, &rules, 0, &mut room) {
+        let mut reservation = Some(Reservation { permit, now });
+        match accumulator.append(0, &record, &rules, 0, &mut reservation) {
             Ok(Appended::Done { delivery, .. }) => delivery,
             other => panic!("{other:?}"),
         }

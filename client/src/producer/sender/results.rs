@@ -13,23 +13,23 @@ use super::{Identification, Sender};
 use crate::ClientError;
 use crate::producer::batch::Batch;
 use crate::producer::record::BatchWritten;
-use crate::producer::request::{Verdict, Verdicts, is_about_metadata};
+use crate::producer::request::{BatchResult, BatchResults, is_about_metadata};
 
 impl Sender {
-    pub(super) fn judge(
+    pub(super) fn apply_results(
         &mut self,
         batches: Vec<Batch>,
-        mut verdicts: Verdicts,
+        mut results: BatchResults,
         topic_ids: &HashMap<Arc<str>, TopicId>,
     ) {
         for batch in batches {
-            let verdict = verdicts.of(&batch, topic_ids);
+            let result = results.of(&batch, topic_ids);
             // While the previous transaction is still ending, a batch cannot have begun this one.
-            if verdict.as_ref().is_none_or(|verdict| !verdict.is_early()) {
+            if result.as_ref().is_none_or(|result| !result.is_early()) {
                 self.begin_transaction();
             }
-            match verdict {
-                Some(verdict) => self.judge_one(batch, verdict),
+            match result {
+                Some(result) => self.apply_result(batch, result),
                 None => {
                     let error = ClientError::Malformed {
                         address: "the broker".into(),
@@ -45,12 +45,12 @@ impl Sender {
         }
     }
 
-    fn judge_one(&mut self, mut batch: Batch, verdict: Verdict) {
-        let code = verdict.code;
+    fn apply_result(&mut self, mut batch: Batch, result: BatchResult) {
+        let code = result.code;
         // A duplicate means that an earlier attempt was written, and only its response was lost.
         if code.is_none() || code == ErrorCode::DuplicateSequenceNumber {
-            let base_offset = if code.is_none() { verdict.base_offset } else { -1 };
-            let written = BatchWritten::at(base_offset, verdict.append_time_ms);
+            let base_offset = if code.is_none() { result.base_offset } else { -1 };
+            let written = BatchWritten::at(base_offset, result.append_time_ms);
             return self.shared.lock().finish(batch, Ok(written));
         }
         batch.may_be_stored &= !self.shared.lock().follows_gap(&batch);
@@ -61,7 +61,7 @@ impl Sender {
         if batch.may_be_stored {
             what.push_str(" (outcome unknown: an earlier attempt may have stored the records)");
         }
-        let error = ClientError::refused(what, code.code(), verdict.message);
+        let error = ClientError::refused(what, code.code(), result.message);
         if is_about_replication(code) {
             // A deposed leader has no followers, and does not know that it was replaced.
             self.client.forget_leader(&batch.partition);
@@ -84,7 +84,7 @@ impl Sender {
                 }
                 // An error for an earlier producer id says nothing about the current one.
                 if self.identification == Identification::Have(stamp.identity) {
-                    self.leave_identity();
+                    self.abandon_identity();
                 }
             }
             self.try_again(batch, error);

@@ -11,7 +11,7 @@ use crate::tls;
 
 /// One resource of a request.
 #[derive(Debug)]
-pub struct Asked {
+pub struct Alteration {
     /// The resource's kind, as in the request.
     pub resource_type: i8,
     /// Its name.
@@ -22,7 +22,7 @@ pub struct Asked {
 
 /// The result for one resource.
 #[derive(Debug)]
-pub struct Answer {
+pub struct Outcome {
     /// As asked.
     pub resource_type: i8,
     /// As asked.
@@ -36,61 +36,61 @@ pub struct Answer {
 /// Authorizes every resource, and passes the permitted ones to the controller. The results are in request order.
 pub async fn alter(
     context: &RequestContext,
-    asked: Vec<Asked>,
+    requested: Vec<Alteration>,
     replace_all: bool,
     validate_only: bool,
-) -> Vec<Answer> {
-    let mut answers = Vec::with_capacity(asked.len());
+) -> Vec<Outcome> {
+    let mut outcomes = Vec::with_capacity(requested.len());
     let (mut resources, mut places) = (Vec::new(), Vec::new());
     let mut changes_tls = false;
-    for mut asked in asked {
-        if asked.resource_type == ConfigResourceType::BrokerLogger.code() && !replace_all {
-            let name = &asked.resource_name;
-            let result = super::loggers::alter(context, name, asked.operations, validate_only);
+    for mut requested in requested {
+        if requested.resource_type == ConfigResourceType::BrokerLogger.code() && !replace_all {
+            let name = &requested.resource_name;
+            let result = super::loggers::alter(context, name, requested.operations, validate_only);
             let (code, message) = result.err().unzip();
-            answers.push(Answer {
-                resource_type: asked.resource_type,
-                resource_name: asked.resource_name,
+            outcomes.push(Outcome {
+                resource_type: requested.resource_type,
+                resource_name: requested.resource_name,
                 code: code.unwrap_or(ErrorCode::None),
                 message,
             });
             continue;
         }
-        let mut resource = resource(context, asked.resource_type, &asked.resource_name);
-        if let (Ok(allowed), Ok(operations)) = (&resource, &asked.operations) {
+        let mut resource = resource(context, requested.resource_type, &requested.resource_name);
+        if let (Ok(allowed), Ok(operations)) = (&resource, &requested.operations) {
             match tls::check_alteration(&context.gateway, allowed, operations, replace_all).await {
                 Ok(is_concerned) => changes_tls |= is_concerned,
                 Err(rejection) => resource = Err(rejection),
             }
         }
-        if let (Ok(allowed), Ok(operations)) = (&resource, &asked.operations)
+        if let (Ok(allowed), Ok(operations)) = (&resource, &requested.operations)
             && allowed.kind == ConfigResourceType::Group
         {
             resource = super::dead_letter_topic::check(context, operations).and(resource);
         }
-        if let (Ok(allowed), Ok(operations)) = (&resource, &mut asked.operations)
+        if let (Ok(allowed), Ok(operations)) = (&resource, &mut requested.operations)
             && !mirror_writes::may_alter(context, allowed, operations)
         {
             let message = mirror_writes::NEEDS_ALTER.to_owned();
             resource = Err((ErrorCode::ClusterAuthorizationFailed, message));
         }
-        let (code, message) = match (resource, asked.operations) {
+        let (code, message) = match (resource, requested.operations) {
             (Ok(resource), Ok(operations)) => {
-                places.push(answers.len());
+                places.push(outcomes.len());
                 resources.push(ConfigAlteration { resource, operations });
                 (ErrorCode::None, None)
             }
             (Err((code, message)), _) | (_, Err((code, message))) => (code, Some(message)),
         };
-        answers.push(Answer {
-            resource_type: asked.resource_type,
-            resource_name: asked.resource_name,
+        outcomes.push(Outcome {
+            resource_type: requested.resource_type,
+            resource_name: requested.resource_name,
             code,
             message,
         });
     }
     if resources.is_empty() {
-        return answers;
+        return outcomes;
     }
     let wanted = AlterConfigs { resources, replace_all, validate_only };
     let results = super::audited::alter_configs(context, wanted).await;
@@ -106,11 +106,11 @@ pub async fn alter(
         Err(refusal) => places.iter().map(|_| (refusal.code, refusal.message.clone())).collect(),
     };
     for (place, (code, message)) in places.into_iter().zip(results) {
-        if let Some(answer) = answers.get_mut(place) {
-            (answer.code, answer.message) = (code, message);
+        if let Some(outcome) = outcomes.get_mut(place) {
+            (outcome.code, outcome.message) = (code, message);
         }
     }
-    answers
+    outcomes
 }
 
 fn resource(

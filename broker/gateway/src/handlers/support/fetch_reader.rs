@@ -11,12 +11,12 @@ use odeon_metadata::{MetadataImage, TopicImage};
 use odeon_model::{ErrorCode, NodeId};
 
 use super::lookup;
-use super::read::{Admitted, Limits, Read, admit, end, holds, read_records, told};
+use super::read::{Admitted, Limits, Read, admit, end, holds, read_records, reported};
 use super::replica_selector::{nearer, selects_by_rack};
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 use crate::response_budget::SMALL_BYTES;
-use crate::session::{Conditions, EntryId, Found, Plan, Source, Told, TopicRef, Visit, Wanted};
+use crate::session::{Conditions, EntryId, Found, Plan, Reported, Source, TopicRef, Visit, Wanted};
 
 /// A fetch that lacks fewer bytes than this reads again at once, which is cheaper than estimating the logs' growth.
 const COMPARED_BYTES: usize = 16 << 10;
@@ -50,14 +50,14 @@ impl Part {
             wanted: visit.wanted,
             source,
             nearer: -1,
-            read: Read { offsets: visit.told, ..Read::default() },
+            read: Read { offsets: visit.reported, ..Read::default() },
             read_end: None,
         }
     }
 
     /// The offsets and the error for the response.
-    pub(super) fn told(&self) -> Told {
-        Told { error_code: self.read.error.map_or(0, ErrorCode::code), ..self.read.offsets }
+    pub(super) fn reported(&self) -> Reported {
+        Reported { error_code: self.read.error.map_or(0, ErrorCode::code), ..self.read.offsets }
     }
 
     fn note_read_end(&mut self, limits: Limits) {
@@ -158,7 +158,7 @@ impl Reading {
         self.plan.retain_to_send(&mut self.parts, |part| {
             let read = &part.read;
             let found = Found {
-                told: part.told(),
+                reported: part.reported(),
                 has_payload: !read.records.is_empty()
                     || read.diverging.is_some()
                     || part.nearer >= 0,
@@ -196,7 +196,7 @@ impl Reading {
     fn has_moved(&self) -> bool {
         self.parts.iter().any(|part| match &part.source {
             Ok(Source { view, .. }) => {
-                part.read.is_remote || view.is_closed() || told(view) != part.read.offsets
+                part.read.is_remote || view.is_closed() || reported(view) != part.read.offsets
             }
             Err(_) => false,
         })
@@ -238,7 +238,7 @@ impl Reading {
             let Ok(Source { view, .. }) = &part.source else {
                 return true;
             };
-            let now = end(view, told(view), self.limits);
+            let now = end(view, reported(view), self.limits);
             let bytes = part.read_end.zip(now).and_then(|(then, now)| then.bytes_to(now));
             let is_there = view.reader.view().local_start() <= part.wanted.fetch_offset;
             match bytes.filter(|_| is_there && !view.is_closed()) {
@@ -272,7 +272,7 @@ impl Reading {
             let left = if is_full { 0 } else { left };
             let read = match &part.source {
                 Ok(Source { view, .. }) if part.nearer >= 0 => {
-                    Read { offsets: told(view), ..Read::default() }
+                    Read { offsets: reported(view), ..Read::default() }
                 }
                 Ok(Source { view, .. }) => {
                     match admit(view, &part.wanted, limits, left, total == 0 && may_wait) {

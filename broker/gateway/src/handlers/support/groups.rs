@@ -56,7 +56,7 @@ pub fn expected_mirror_state(
 
 /// Maps a code to one that all members retry. After COORDINATOR_NOT_AVAILABLE, Java's consumers give up fetching
 /// offsets and sarama's give up joining. After NOT_COORDINATOR, all look up the coordinator again.
-pub const fn as_members_know(code: ErrorCode) -> ErrorCode {
+pub const fn member_error_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
         code => code,
@@ -161,13 +161,13 @@ fn admit_topic(
 
 /// Fills in the coordinator's results for the partitions that [`admit_offsets`] passed on, which are in the same
 /// order.
-pub fn answer_offsets(answers: &mut [TopicErrors], said: Result<Vec<TopicErrors>, ErrorCode>) {
+pub fn answer_offsets(answers: &mut [TopicErrors], results: Result<Vec<TopicErrors>, ErrorCode>) {
     let partitions = answers.iter_mut().flat_map(|topic| &mut topic.partitions);
     let open = partitions.filter(|(_, error)| *error == ErrorCode::None);
-    match said {
-        Ok(said) => {
-            let said = said.into_iter().flat_map(|topic| topic.partitions);
-            for ((_, error), (_, code)) in open.zip(said) {
+    match results {
+        Ok(results) => {
+            let results = results.into_iter().flat_map(|topic| topic.partitions);
+            for ((_, error), (_, code)) in open.zip(results) {
                 *error = code;
             }
         }

@@ -99,8 +99,8 @@ pub fn topic(image: &MetadataImage, name: &str, id: Uuid) -> Result<Arc<TopicIma
     image.topic_by_id(id).cloned().ok_or(ErrorCode::UnknownTopicId)
 }
 
-/// Finds a topic on which the requester may perform `operation`. Without that permission, the error is the same
-/// whether or not the topic exists, so that it reveals nothing.
+/// Finds a topic on which the requester may perform `operation`. Without that permission, a name gets the same
+/// error whether or not the topic exists, so that it reveals nothing.
 ///
 /// # Errors
 /// As [`topic`], `UNKNOWN_TOPIC_ID` for a zero id, and `TOPIC_AUTHORIZATION_FAILED`.

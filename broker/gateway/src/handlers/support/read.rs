@@ -14,7 +14,7 @@ use super::lookup;
 use crate::context::RequestContext;
 use crate::quotas::ClientQuotas;
 use crate::response_writer::placeholder;
-use crate::session::{Told, Wanted};
+use crate::session::{Reported, Wanted};
 
 /// The limits of a fetch, for all its partitions together.
 #[derive(Debug, Clone, Copy)]
@@ -61,7 +61,7 @@ pub(super) struct Read {
     /// Whether the offset is in remote storage. Reading again may then find more, although the log has not changed.
     pub(super) is_remote: bool,
     pub(super) diverging: Option<(i32, i64)>,
-    pub(super) offsets: Told,
+    pub(super) offsets: Reported,
 }
 
 impl Read {
@@ -80,7 +80,7 @@ pub(super) enum Admitted {
     /// The result is known without reading records.
     Answered(Read),
     /// Records are to be read.
-    Reads(Range, Told),
+    Reads(Range, Reported),
 }
 
 /// Where and how much is read.
@@ -100,8 +100,8 @@ pub(super) fn holds(view: &PartitionView, offset: i64) -> bool {
 }
 
 /// A partition's offsets as they are now.
-pub(super) fn told(view: &PartitionView) -> Told {
-    Told {
+pub(super) fn reported(view: &PartitionView) -> Reported {
+    Reported {
         // In this order: the high watermark may move in between.
         last_stable_offset: view.last_stable_offset(),
         high_watermark: view.high_watermark(),
@@ -111,7 +111,7 @@ pub(super) fn told(view: &PartitionView) -> Told {
 }
 
 /// Where the readable records end in the log, if it is remembered.
-pub(super) fn end(view: &PartitionView, offsets: Told, limits: Limits) -> Option<LogPlace> {
+pub(super) fn end(view: &PartitionView, offsets: Reported, limits: Limits) -> Option<LogPlace> {
     view.reader.place(offsets.readable_end(limits.committed))
 }
 
@@ -122,7 +122,7 @@ pub(super) fn admit(
     left_bytes: usize,
     first: bool,
 ) -> Admitted {
-    let offsets = told(view);
+    let offsets = reported(view);
     let reject = |code| Admitted::Answered(Read { error: Some(code), offsets, ..Read::default() });
     if view.is_closed() {
         return reject(ErrorCode::NotLeaderOrFollower);
@@ -167,7 +167,7 @@ pub(super) async fn read_records(
     context: &RequestContext,
     view: &Arc<PartitionView>,
     mut range: Range,
-    offsets: Told,
+    offsets: Reported,
 ) -> Read {
     let node = context.node();
     while let Some(remote) = &node.tiering
@@ -207,7 +207,7 @@ async fn read_local(
     context: &RequestContext,
     view: &PartitionView,
     range: Range,
-    offsets: Told,
+    offsets: Reported,
 ) -> Read {
     let Range { offset, bound, committed, .. } = range;
     let blocking = context.node().blocking;

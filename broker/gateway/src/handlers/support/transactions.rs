@@ -80,7 +80,7 @@ pub fn asks(context: &RequestContext, support: Support) -> bool {
 
 /// Verifies with the coordinator that these partitions are in a producer's transaction, or adds them if the client
 /// leaves that to the broker. Returns a code for each that the client's version understands.
-pub async fn vouch(
+pub async fn verify(
     context: &RequestContext,
     transactional_id: &str,
     producer: Producer,
@@ -106,7 +106,7 @@ pub async fn vouch(
 
 /// How long a verification is retried while the producer's previous transaction is ending, and the backoff. The
 /// broker retries because a client's own backoff is longer.
-pub fn patience(context: &RequestContext) -> (Duration, Duration) {
+pub fn retry_settings(context: &RequestContext) -> (Duration, Duration) {
     let setting = |name: &str| {
         let ms = context.node().broker_number(name).unwrap_or(0);
         Duration::from_millis(u64::try_from(ms).unwrap_or(0))

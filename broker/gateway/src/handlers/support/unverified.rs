@@ -71,8 +71,8 @@ pub async fn append(
 ) -> Vec<Result<Receiver, AppendError>> {
     let support = support(context.api_version);
     let clock = &context.node().clock;
-    let (patience, pause) = transactions::patience(context);
-    let until = clock.monotonic() + patience;
+    let (retry_timeout, backoff) = transactions::retry_settings(context);
+    let until = clock.monotonic() + retry_timeout;
     let partitions: Vec<TopicPartition> = batches.iter().map(Unverified::partition).collect();
     loop {
         // The guards are taken before the verification, so that a transaction that ends meanwhile invalidates them.
@@ -83,12 +83,13 @@ pub async fn append(
                 Ok(vec![ErrorCode::None; batches.len()])
             }
             Ok(producer) => {
-                transactions::vouch(context, transactional_id, producer, &partitions, support).await
+                transactions::verify(context, transactional_id, producer, &partitions, support)
+                    .await
             }
         };
         let ends = asked == Err(ErrorCode::ConcurrentTransactions);
         if ends && support == Support::Implicit && clock.monotonic() < until {
-            clock.sleep(pause).await;
+            clock.sleep(backoff).await;
             continue;
         }
         let codes = asked.unwrap_or_else(|code| vec![code; batches.len()]);

@@ -19,7 +19,7 @@ fn wanted(partition: usize, fetch_offset: i64) -> Wanted {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Log {
-    offsets: Told,
+    offsets: Reported,
     /// How far the log end is beyond the high watermark.
     unreplicated: i64,
 }
@@ -32,42 +32,42 @@ struct Broker {
 }
 
 /// A partition in a response: its index, its offsets and the number of its records.
-type Sent = (i32, Told, i64);
+type Sent = (i32, Reported, i64);
 
 impl Broker {
     /// Reads at most `left` records.
     fn read(&self, wanted: &Wanted, left: &mut i64) -> Sent {
         let log = self.logs[wanted.partition as usize];
-        let mut told = log.offsets;
-        let held = told.log_start_offset..=told.high_watermark + log.unreplicated;
-        if told.error_code == 0 && !held.contains(&wanted.fetch_offset) {
-            told.error_code = 1;
+        let mut reported = log.offsets;
+        let held = reported.log_start_offset..=reported.high_watermark + log.unreplicated;
+        if reported.error_code == 0 && !held.contains(&wanted.fetch_offset) {
+            reported.error_code = 1;
         }
-        let unread = told.readable_end(self.committed) - wanted.fetch_offset;
-        let records = if told.error_code == 0 { unread.clamp(0, *left) } else { 0 };
+        let unread = reported.readable_end(self.committed) - wanted.fetch_offset;
+        let records = if reported.error_code == 0 { unread.clamp(0, *left) } else { 0 };
         *left -= records;
-        (wanted.partition, told, records)
+        (wanted.partition, reported, records)
     }
 
     fn fetch(&self, session: &mut Session<()>, mut left: i64) -> Vec<Sent> {
         let mut read = session.map_due(|id, entry| (id, self.read(&entry.wanted, &mut left)));
-        read.retain(|&(id, (_, told, records))| {
-            let found = Found { told, has_payload: records > 0, committed: self.committed };
+        read.retain(|&(id, (_, reported, records))| {
+            let found = Found { reported, has_payload: records > 0, committed: self.committed };
             session.settle(id, found)
         });
         read.into_iter().map(|(_, sent)| sent).collect()
     }
 
     /// KIP-227, literally: reads every partition, and moves those with records to the end.
-    fn fetch_all(&self, model: &mut Vec<(Wanted, Option<Told>)>, mut left: i64) -> Vec<Sent> {
+    fn fetch_all(&self, model: &mut Vec<(Wanted, Option<Reported>)>, mut left: i64) -> Vec<Sent> {
         let (mut response, mut served) = (Vec::new(), Vec::new());
         for (wanted, last) in std::mem::take(model) {
-            let (partition, told, records) = self.read(&wanted, &mut left);
-            if records > 0 || told.error_code != 0 || last != Some(told) {
-                response.push((partition, told, records));
+            let (partition, reported, records) = self.read(&wanted, &mut left);
+            if records > 0 || reported.error_code != 0 || last != Some(reported) {
+                response.push((partition, reported, records));
             }
             let list = if records > 0 { &mut served } else { &mut *model };
-            list.push((wanted, Some(told)));
+            list.push((wanted, Some(reported)));
         }
         model.append(&mut served);
         response
@@ -110,7 +110,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn put(session: &mut Session<()>, model: &mut Vec<(Wanted, Option<Told>)>, wanted: Wanted) {
+fn put(session: &mut Session<()>, model: &mut Vec<(Wanted, Option<Reported>)>, wanted: Wanted) {
     session.put(wanted.clone());
     match model.iter_mut().find(|(known, _)| known.partition == wanted.partition) {
         Some((known, _)) => *known = wanted,

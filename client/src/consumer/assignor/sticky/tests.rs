@@ -30,14 +30,14 @@ fn sizes(assignment: &Assignment) -> Vec<usize> {
 /// Runs one rebalance. Returns whether a member had to revoke a partition, which needs another rebalance.
 fn share(members: &mut [Subscriber], topics: &BTreeMap<String, u32>, generation: i32) -> bool {
     let assignment = assign_cooperatively(members, topics);
-    let mut has_let_go = false;
+    let mut has_revoked = false;
     for member in &mut *members {
         let share: BTreeSet<_> = assignment[&member.member_id].iter().cloned().collect();
-        has_let_go |= !member.owned.is_subset(&share);
+        has_revoked |= !member.owned.is_subset(&share);
         member.owned = share;
         member.generation = generation;
     }
-    has_let_go
+    has_revoked
 }
 
 #[test]
@@ -111,12 +111,12 @@ proptest! {
             let mut tries = 0;
             loop {
                 generation += 1;
-                let has_let_go = share(&mut members, &topics, generation);
+                let has_revoked = share(&mut members, &topics, generation);
                 let mut all = BTreeSet::new();
                 for one in members.iter().flat_map(|one| &one.owned) {
                     prop_assert!(all.insert(one.clone()), "{one} is read by two");
                 }
-                if !has_let_go {
+                if !has_revoked {
                     break;
                 }
                 tries += 1;

@@ -8,24 +8,24 @@ use odeon_protocol::messages::{HeartbeatRequest, LeaveGroupRequest};
 use crate::ClientError;
 use crate::committed::Committer;
 use crate::consumer::group::GroupConfig;
-use crate::consumer::group::state::Seat;
+use crate::consumer::group::state::MemberContext;
 use crate::coordinator::Coordinator;
 use crate::error::check;
 
 /// The membership's status according to the heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Word {
-    Good,
+pub(super) enum Status {
+    Stable,
     /// The group is rebalancing, or has to: join again.
     Rejoin,
     /// The member has lost its partitions, and must join as a new member.
     Lost,
 }
 
-impl Word {
+impl Status {
     /// Asks a stable member to rejoin. Returns whether the status changed.
     pub(super) fn rejoin(&mut self) -> bool {
-        let is_news = *self == Self::Good;
+        let is_news = *self == Self::Stable;
         if is_news {
             *self = Self::Rejoin;
         }
@@ -34,20 +34,24 @@ impl Word {
 }
 
 /// Sends heartbeats until the future is dropped or the membership is lost.
-pub(super) async fn beat(mut seat: Seat, member: Committer, word: watch::Sender<Word>) {
-    let client = seat.coordinator.client.clone();
+pub(super) async fn beat(
+    mut context: MemberContext,
+    member: Committer,
+    status: watch::Sender<Status>,
+) {
+    let client = context.coordinator.client.clone();
     let clock = SharedClock::clone(client.clock());
-    let config = seat.config.clone();
+    let config = context.config.clone();
     // An unresponsive coordinator may have a successor, which expects a heartbeat within the session timeout.
     let timeout = client.config().request_timeout.min(config.session_timeout);
     loop {
         clock.sleep(config.heartbeat_interval).await;
-        if seat.has_lost_attention() {
-            let left = leave(&mut seat.coordinator, &config, &member.member_id).await;
+        if context.has_missed_poll_deadline() {
+            let left = leave(&mut context.coordinator, &config, &member.member_id).await;
             if let Err(error) = left {
                 tracing::debug!(%error, group = config.group_id, "failed to leave the consumer group cleanly");
             }
-            word.send_replace(Word::Lost);
+            status.send_replace(Status::Lost);
             return;
         }
         let request = |version| HeartbeatRequest {
@@ -57,18 +61,18 @@ pub(super) async fn beat(mut seat: Seat, member: Committer, word: watch::Sender<
             group_instance_id: member.instance_id.clone().filter(|_| version >= 3),
             ..Default::default()
         };
-        let answer = seat
+        let answer = context
             .coordinator
             .call::<HeartbeatRequest>(i16::MAX, timeout, request, |answer| answer.error_code)
             .await;
         match answer.map(|answer| ErrorCode::from_code(answer.error_code)) {
             Ok(ErrorCode::None) => {}
             Ok(ErrorCode::RebalanceInProgress) => {
-                word.send_if_modified(Word::rejoin);
+                status.send_if_modified(Status::rejoin);
             }
             Ok(code) => {
                 tracing::debug!(%code, group = config.group_id, "the consumer is no longer a member of its group");
-                word.send_replace(Word::Lost);
+                status.send_replace(Status::Lost);
                 return;
             }
             Err(error) => {

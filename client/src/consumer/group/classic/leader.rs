@@ -8,7 +8,7 @@ use odeon_kernel::watch;
 use odeon_protocol::messages::JoinGroupResponse;
 use odeon_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 
-use super::Word;
+use super::Status;
 use crate::consumer::assignor::{
     COOPERATIVE, Subscriber, assign, assign_cooperatively, encode_assignment,
 };
@@ -16,7 +16,7 @@ use crate::retry::Deadline;
 use crate::{Client, ClientError, Cluster};
 
 /// The partition count of each subscribed topic, or 0 if the topic does not exist.
-pub(super) type Shared = BTreeMap<String, u32>;
+pub(super) type PartitionCounts = BTreeMap<String, u32>;
 
 /// How long a rebalance waits for topics that may have been created a moment ago.
 const NEW_TOPIC: Duration = Duration::from_millis(500);
@@ -28,7 +28,7 @@ pub(super) async fn share(
     client: &Client,
     group: &str,
     joined: JoinGroupResponse,
-) -> Result<(Vec<SyncGroupRequestAssignment>, Shared), ClientError> {
+) -> Result<(Vec<SyncGroupRequestAssignment>, PartitionCounts), ClientError> {
     let is_cooperative = joined.protocol_name.as_deref() == Some(COOPERATIVE);
     let members = joined.members.into_iter();
     let subscribers = members.map(|member| {
@@ -55,7 +55,11 @@ pub(super) async fn share(
 }
 
 /// Looks up the partition counts. All members wait meanwhile.
-async fn count(client: &Client, group: &str, names: &[&str]) -> Result<Shared, ClientError> {
+async fn count(
+    client: &Client,
+    group: &str,
+    names: &[&str],
+) -> Result<PartitionCounts, ClientError> {
     let deadline = Deadline::after(client.clock(), NEW_TOPIC);
     let mut backoff = client.backoff();
     loop {
@@ -63,11 +67,11 @@ async fn count(client: &Client, group: &str, names: &[&str]) -> Result<Shared, C
             true => client.cluster(),
             false => client.refresh_elsewhere(names).await?.0,
         };
-        let shared = counted(&cluster, names);
-        let missing = shared.iter().filter(|(_, count)| **count == 0);
+        let counts = counted(&cluster, names);
+        let missing = counts.iter().filter(|(_, count)| **count == 0);
         let missing: Vec<_> = missing.map(|(name, _)| name).collect();
         if missing.is_empty() {
-            return Ok(shared);
+            return Ok(counts);
         }
         if !client.pause(&mut backoff, &deadline).await {
             tracing::warn!(
@@ -75,12 +79,12 @@ async fn count(client: &Client, group: &str, names: &[&str]) -> Result<Shared, C
                 ?missing,
                 "subscribed topics do not exist; the group's assignment omits them until they are created"
             );
-            return Ok(shared);
+            return Ok(counts);
         }
     }
 }
 
-fn counted(cluster: &Cluster, names: &[&str]) -> Shared {
+fn counted(cluster: &Cluster, names: &[&str]) -> PartitionCounts {
     let count = |name: &&str| {
         let topic = cluster.topic(name);
         let count = topic.map_or(0, |topic| topic.partitions.len());
@@ -90,17 +94,21 @@ fn counted(cluster: &Cluster, names: &[&str]) -> Shared {
 }
 
 /// Triggers a rebalance when a partition count changes.
-pub(super) async fn watch_topics(client: Client, shared: Shared, word: watch::Sender<Word>) {
-    let names: Vec<&str> = shared.keys().map(String::as_str).collect();
-    let is_complete = shared.values().all(|count| *count > 0);
+pub(super) async fn watch_topics(
+    client: Client,
+    counts: PartitionCounts,
+    status: watch::Sender<Status>,
+) {
+    let names: Vec<&str> = counts.keys().map(String::as_str).collect();
+    let is_complete = counts.values().all(|count| *count > 0);
     let usual = match is_complete {
         true => client.config().metadata_max_age,
         false => client.config().metadata_max_age.min(MISSING_PAUSE),
     };
-    let mut news = None;
+    let mut changed = None;
     loop {
         // A broker that has just started may have stale metadata, so a change must be seen twice.
-        let pause = match &news {
+        let pause = match &changed {
             Some(_) => client.config().retry_backoff_max,
             None => usual,
         };
@@ -109,13 +117,13 @@ pub(super) async fn watch_topics(client: Client, shared: Shared, word: watch::Se
             continue;
         };
         let now = counted(&cluster, &names);
-        if now == shared {
-            news = None;
-        } else if news.as_ref() == Some(&now) {
-            word.send_if_modified(Word::rejoin);
+        if now == counts {
+            changed = None;
+        } else if changed.as_ref() == Some(&now) {
+            status.send_if_modified(Status::rejoin);
             return;
         } else {
-            news = Some(now);
+            changed = Some(now);
         }
     }
 }

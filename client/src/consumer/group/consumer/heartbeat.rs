@@ -7,20 +7,20 @@ use odeon_model::{ErrorCode, PartitionId, TopicId, TopicPartition};
 use odeon_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use odeon_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
-use crate::consumer::group::{GroupConfig, Share, Standing};
+use crate::consumer::group::{GroupConfig, MemberAssignment, MemberState};
 use crate::metadata::by_topic;
 use crate::retry::millis;
 use crate::{ClientError, Cluster};
 
 /// The epochs with which a member leaves: permanently, or to return under its instance id.
 const LEAVING: i32 = -1;
-const LEAVING_FOR_NOW: i32 = -2;
+const LEAVING_TEMPORARILY: i32 = -2;
 
 /// The coordinator's view of a member.
 #[derive(Debug)]
 pub(super) struct Member {
     /// The state that is published to the consumer, with topics by name.
-    pub(super) standing: Standing,
+    pub(super) state: MemberState,
     /// The target assignment once it is known, with topics by id.
     assigned: Option<BTreeMap<TopicId, BTreeSet<PartitionId>>>,
     /// The topic ids by name.
@@ -29,12 +29,12 @@ pub(super) struct Member {
 
 impl Member {
     /// Creates a member that has not joined yet.
-    pub(super) fn new(standing: Standing) -> Self {
-        Self { standing, assigned: None, ids: HashMap::new() }
+    pub(super) fn new(state: MemberState) -> Self {
+        Self { state, assigned: None, ids: HashMap::new() }
     }
 
-    pub(super) fn begin_anew(&mut self) {
-        self.standing.begin_anew();
+    pub(super) fn reset(&mut self) {
+        self.state.reset();
         self.assigned = None;
     }
 
@@ -42,9 +42,9 @@ impl Member {
     pub(super) fn heartbeat(
         &self,
         config: &GroupConfig,
-        held: &Share,
+        held: &MemberAssignment,
     ) -> ConsumerGroupHeartbeatRequest {
-        let is_own = held.life == self.standing.share.life;
+        let is_own = held.incarnation == self.state.share.incarnation;
         let held = held.partitions.iter().flatten().filter(|_| is_own);
         let held = by_topic(held.map(|one| (one, one.partition))).into_iter();
         let topics = held.filter_map(|(name, partitions)| {
@@ -56,8 +56,8 @@ impl Member {
         });
         ConsumerGroupHeartbeatRequest {
             group_id: config.group_id.clone(),
-            member_id: self.standing.member_id.clone(),
-            member_epoch: self.standing.epoch,
+            member_id: self.state.member_id.clone(),
+            member_epoch: self.state.epoch,
             instance_id: config.instance_id.clone(),
             rebalance_timeout_ms: millis(config.rebalance_timeout),
             subscribed_topic_names: Some(config.topics.clone()),
@@ -69,18 +69,18 @@ impl Member {
     }
 
     /// Applies a heartbeat's response.
-    pub(super) fn hear(&mut self, answer: ConsumerGroupHeartbeatResponse, group_id: &str) {
+    pub(super) fn apply(&mut self, answer: ConsumerGroupHeartbeatResponse, group_id: &str) {
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None => {}
-            ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => return self.begin_anew(),
+            ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => return self.reset(),
             code => {
                 let what = format!("send a heartbeat to group '{group_id}'");
                 let error = ClientError::refused(what, code.code(), answer.error_message);
-                self.standing.failure = Some(error);
+                self.state.failure = Some(error);
                 return;
             }
         }
-        self.standing.epoch = answer.member_epoch;
+        self.state.epoch = answer.member_epoch;
         if let Some(assignment) = answer.assignment {
             let topics = assignment.topic_partitions.into_iter();
             let topics =
@@ -97,7 +97,7 @@ impl Member {
             self.ids.extend(topics);
         }
         let names: HashMap<_, _> = self.ids.iter().map(|(name, id)| (id, name)).collect();
-        self.standing.share.partitions = self.assigned.as_ref().map(|assigned| {
+        self.state.share.partitions = self.assigned.as_ref().map(|assigned| {
             let known = assigned.iter().filter_map(|(id, all)| Some((*names.get(id)?, all)));
             let partitions = known.flat_map(|(name, partitions)| {
                 let partitions = partitions.iter();
@@ -116,12 +116,15 @@ impl Member {
 }
 
 /// Builds the heartbeat with which a member leaves.
-pub(super) fn farewell(member_id: &str, config: &GroupConfig) -> ConsumerGroupHeartbeatRequest {
+pub(super) fn leave_request(
+    member_id: &str,
+    config: &GroupConfig,
+) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: config.group_id.clone(),
         member_id: member_id.to_owned(),
         member_epoch: match config.instance_id {
-            Some(_) => LEAVING_FOR_NOW,
+            Some(_) => LEAVING_TEMPORARILY,
             None => LEAVING,
         },
         instance_id: config.instance_id.clone(),
@@ -179,12 +182,12 @@ mod tests {
         ConsumerGroupHeartbeatResponse { error_code: code.code(), ..Default::default() }
     }
 
-    fn hear(member: &mut Member, answer: ConsumerGroupHeartbeatResponse) {
-        member.hear(answer, "g");
+    fn apply(member: &mut Member, answer: ConsumerGroupHeartbeatResponse) {
+        member.apply(answer, "g");
         member.name_topics(&cluster());
     }
 
-    fn said(member: &Member, held: &Share) -> (i32, Vec<i32>) {
+    fn said(member: &Member, held: &MemberAssignment) -> (i32, Vec<i32>) {
         let request = member.heartbeat(&config(), held);
         let topics = request.topic_partitions.unwrap().into_iter();
         let partitions = topics.flat_map(|topic| topic.partitions);
@@ -193,65 +196,65 @@ mod tests {
 
     #[test]
     fn a_member_applies_its_assignment_and_reports_its_partitions() {
-        let mut member = Member::new(Standing::default());
-        member.begin_anew();
-        let mut held = Share::default();
+        let mut member = Member::new(MemberState::default());
+        member.reset();
+        let mut held = MemberAssignment::default();
         assert_eq!(said(&member, &held), (0, vec![]));
-        hear(&mut member, answer(3, Some(&[0, 1])));
-        assert!(!member.standing.agrees_with(&held));
+        apply(&mut member, answer(3, Some(&[0, 1])));
+        assert!(!member.state.agrees_with(&held));
         assert_eq!(said(&member, &held), (3, vec![]), "it does not read them");
-        held = member.standing.share.clone();
+        held = member.state.share.clone();
         assert_eq!(said(&member, &held), (3, vec![0, 1]));
-        hear(&mut member, answer(4, None));
-        assert!(member.standing.agrees_with(&held), "nothing new");
-        hear(&mut member, answer(4, Some(&[1])));
-        assert!(!member.standing.agrees_with(&held));
+        apply(&mut member, answer(4, None));
+        assert!(member.state.agrees_with(&held), "nothing new");
+        apply(&mut member, answer(4, Some(&[1])));
+        assert!(!member.state.agrees_with(&held));
         assert_eq!(said(&member, &held), (4, vec![0, 1]), "it still reads both");
     }
 
     #[test]
     fn a_fenced_member_rejoins_without_partitions() {
         for code in [ErrorCode::FencedMemberEpoch, ErrorCode::UnknownMemberId] {
-            let mut member = Member::new(Standing::default());
-            hear(&mut member, answer(3, Some(&[0])));
-            let held = member.standing.share.clone();
-            hear(&mut member, refusal(code));
+            let mut member = Member::new(MemberState::default());
+            apply(&mut member, answer(3, Some(&[0])));
+            let held = member.state.share.clone();
+            apply(&mut member, refusal(code));
             assert_eq!(said(&member, &held), (0, vec![]));
             // The same partitions are others' records by now.
-            hear(&mut member, answer(5, Some(&[0])));
-            assert!(!member.standing.agrees_with(&held));
+            apply(&mut member, answer(5, Some(&[0])));
+            assert!(!member.state.agrees_with(&held));
         }
     }
 
     #[test]
     fn a_topic_without_a_name_is_read_once_it_has_one() {
-        let mut member = Member::new(Standing::default());
-        member.hear(answer(3, Some(&[0])), "g");
+        let mut member = Member::new(MemberState::default());
+        member.apply(answer(3, Some(&[0])), "g");
         member.name_topics(&Cluster::default());
         assert_eq!(member.unnamed(), [TOPIC]);
-        assert_eq!(member.standing.share.partitions, Some(BTreeSet::new()));
+        assert_eq!(member.state.share.partitions, Some(BTreeSet::new()));
         member.name_topics(&cluster());
         assert_eq!(member.unnamed(), []);
         let partitions = [TopicPartition::new("t", 0)].into();
-        assert_eq!(member.standing.share.partitions, Some(partitions));
+        assert_eq!(member.state.share.partitions, Some(partitions));
     }
 
     #[test]
     fn a_permanent_error_is_reported() {
-        let mut member = Member::new(Standing::default());
-        hear(&mut member, refusal(ErrorCode::UnsupportedAssignor));
-        let error = member.standing.failure.clone().unwrap();
+        let mut member = Member::new(MemberState::default());
+        apply(&mut member, refusal(ErrorCode::UnsupportedAssignor));
+        let error = member.state.failure.clone().unwrap();
         assert_eq!(error.code(), Some(ErrorCode::UnsupportedAssignor));
-        assert!(!member.standing.agrees_with(&Share::default()));
-        member.begin_anew();
-        assert!(member.standing.failure.is_none());
+        assert!(!member.state.agrees_with(&MemberAssignment::default()));
+        member.reset();
+        assert!(member.state.failure.is_none());
     }
 
     #[test]
     fn a_static_member_leaves_temporarily() {
         let mut config = config();
-        assert_eq!(farewell("m", &config).member_epoch, LEAVING);
+        assert_eq!(leave_request("m", &config).member_epoch, LEAVING);
         config.instance_id = Some("i".to_owned());
-        assert_eq!(farewell("m", &config).member_epoch, LEAVING_FOR_NOW);
+        assert_eq!(leave_request("m", &config).member_epoch, LEAVING_TEMPORARILY);
     }
 }
