@@ -4,7 +4,7 @@
 //! covers. Every attempt to take a topic over is audited, because a failed one may have fenced the previous cluster.
 
 use bytes::Bytes;
-use odeon_actors::controller::{owner_of, writer_of};
+use odeon_actors::controller::topic_writer;
 use odeon_actors::tiering::SharedStore;
 use odeon_actors::tiering::restore::{self, RestoreOptions, RestoreRequest, StoredTopic};
 use odeon_model::{TopicId, tags};
@@ -83,8 +83,8 @@ async fn with_schemas(
     let (node, registry) = (context.node(), &context.gateway.registry);
     let id = options.id.parse::<TopicId>().map_err(|error| error.to_string())?;
     let image = node.image.get();
-    let owner = image.topic_by_id(id).and_then(|topic| owner_of(&image, &topic.name));
-    let is_written_here = owner.and_then(|owner| writer_of(&image, owner)).is_some();
+    let writer = image.topic_by_id(id).and_then(|topic| topic_writer(&image, &topic.name));
+    let is_written_here = writer.is_some();
     let tiering = node.tiering_context();
     let dry_run = RestoreOptions { take_over: false, ..options.clone() };
     let mut topic =
