@@ -40,7 +40,7 @@ impl BatchBuilder {
         Self::reusing(Vec::new())
     }
 
-    /// As [`BatchBuilder::new`], in the memory of `buffer`. What is in there goes.
+    /// As [`BatchBuilder::new`], in the memory of `buffer`, whose contents are discarded.
     pub fn reusing(mut buffer: Vec<u8>) -> Self {
         buffer.clear();
         buffer.resize(HEADER_BYTES, 0);

@@ -21,7 +21,7 @@ fn prefers_instruction() -> bool {
     false
 }
 
-/// Of one piece.
+/// Returns the CRC-32C of `bytes`.
 pub(crate) fn crc(bytes: &[u8]) -> u32 {
     if prefers_instruction() {
         return crc32c::crc32c(bytes);

@@ -35,7 +35,7 @@ pub(crate) enum Fault {
     BadHeader,
     TooManyHeaders,
     RecordTooLarge,
-    /// The source failed; it knows why.
+    /// The source failed, and has the error.
     Source,
 }
 
@@ -164,7 +164,7 @@ impl Source for SliceSource<'_> {
 #[inline(always)]
 fn usual_record<'a>(bytes: &'a [u8], limits: &Limits) -> Option<(RecordShape, &'a [u8])> {
     let (length, rest) = small_number(bytes)?;
-    // In zigzag, what is odd is negative.
+    // In zigzag encoding, an odd value is negative.
     if length & 1 != 0 || (length >> 1) as usize > limits.max_record_bytes {
         return None;
     }
@@ -204,7 +204,7 @@ fn small_field(bytes: &[u8]) -> Option<(bool, &[u8])> {
     }
 }
 
-// Apart, so that the usual way keeps the registers to itself.
+// A separate function, so that it takes no registers from the fast path.
 #[inline(never)]
 fn are_headers(bytes: &[u8], limits: &Limits) -> bool {
     walk_tail(&mut SliceSource::new(bytes), bytes.len() as u64, limits).is_ok()
@@ -320,7 +320,7 @@ pub(crate) fn walk<S: Source, E: From<RecordsError>>(
     }
 }
 
-/// Passes over what is at hand, but for the last `left` bytes.
+/// Skips the bytes in memory, except for the last `left`.
 fn catch_up(source: &mut impl Source, left: usize) -> Result<(), Fault> {
     source.skip(source.at_hand().len() - left)
 }
@@ -330,7 +330,7 @@ fn explain(failure: Option<RecordsError>, fault: Fault, limits: &Limits) -> Reco
     failure.unwrap_or_else(|| fault.into_error(limits))
 }
 
-/// Any record: one across two pieces, one with large numbers, a broken one.
+/// The general path, for a record that spans two pieces, has long varints or is invalid.
 #[cold]
 #[inline(never)]
 fn walk_record<S: Source>(source: &mut S, limits: &Limits) -> Result<RecordShape, Fault> {
@@ -376,7 +376,7 @@ fn skip_within<S: Source>(source: &mut S, length: i32, end: u64) -> Result<(), F
     if length <= 0 {
         return Ok(());
     }
-    // A lying length must fail here, before a decoder is driven on to satisfy it.
+    // A false length must fail here, before data is decompressed to satisfy it.
     if source.position() + u64::from(length.unsigned_abs()) > end {
         return Err(Fault::BadLength);
     }

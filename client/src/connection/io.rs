@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::{Link, Outgoing, Waiter};
 
-/// Requests that leave in one write at most.
+/// The most requests in one write.
 const MAX_BURST: usize = 64;
 /// Slices of one vectored write at most; the system takes 1,024.
 const MAX_SLICES: usize = 256;
@@ -38,7 +38,7 @@ pub(super) async fn write_requests<W: AsyncWrite + Unpin>(
                 }
             }
             write_all(&mut socket, &segments).await?;
-            // TLS may hold something back.
+            // TLS may have buffered some bytes.
             socket.flush().await?;
             for one in left {
                 let _ = one.send(());
@@ -71,7 +71,7 @@ async fn write_all<W: AsyncWrite + Unpin>(socket: &mut W, segments: &[Bytes]) ->
     Ok(())
 }
 
-/// Hands each frame to the waiter whose turn it is.
+/// Passes each response to the oldest waiter, because a broker responds in request order.
 pub(super) async fn read_responses<R: AsyncRead + Unpin>(
     mut socket: R,
     mut waiters: mpsc::UnboundedReceiver<Waiter>,
@@ -102,7 +102,7 @@ pub(super) async fn read_responses<R: AsyncRead + Unpin>(
     }
 }
 
-/// Reads one frame, without its length. Memory is made as bytes arrive, not as they are announced.
+/// Reads one frame, without its length. Memory is allocated as bytes arrive, because the length is not trusted.
 async fn read_frame<R: AsyncRead + Unpin>(
     socket: &mut R,
     buffer: &mut BytesMut,

@@ -1,4 +1,4 @@
-//! Consumers against two brokers of a few lines, of which one is cut off from the other.
+//! Tests consumers against two mock brokers, of which one is isolated from the other.
 
 use std::any::Any;
 
@@ -18,7 +18,7 @@ use crate::{ClientConfig, Session, Transport, TypedRequest};
 
 const HOST: &str = "broker";
 
-/// The way to both: a broker's port is its id.
+/// The transport to both brokers. A broker's port is its id.
 #[derive(Debug)]
 struct Brokers;
 

@@ -96,7 +96,7 @@ fn decoder(bytes: Vec<u8>) -> Decoder {
     decoder
 }
 
-/// A header as it stands among others.
+/// A record header as an element of an encoded array.
 struct Header(RecordHeader);
 
 impl Wire for Header {

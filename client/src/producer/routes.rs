@@ -28,8 +28,8 @@ struct Route {
 }
 
 impl Routes {
-    /// The partition for a record; `newest` is its topic as the client knows it now. Without that it may
-    /// be that nothing is known, or not enough: `None`.
+    /// Chooses a record's partition. `newest` is the topic's current metadata. Without it, the result is `None` if
+    /// the cached metadata is missing or insufficient.
     pub(super) fn choose(
         &mut self,
         record: &Record,
@@ -58,7 +58,7 @@ impl Routes {
         }
     }
 
-    /// The next record asks the client again: it may know more by now.
+    /// Makes the next record look up the client's metadata again, which may be newer.
     pub(super) fn forget(&mut self) {
         if let Some(Route { topic, sticky }) = self.recent.take() {
             self.others.insert(Arc::clone(&topic.name), sticky);

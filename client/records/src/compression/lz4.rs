@@ -29,7 +29,7 @@ const CHOICES: u8 = BLOCK_CHECKSUMS | CONTENT_SIZE | CONTENT_CHECKSUM;
 const BLOCKS_OF_64_KIB: u8 = 4 << 4;
 const BLOCK_BYTES: usize = 64 * 1024;
 const NOT_COMPRESSED: u32 = 1 << 31;
-/// A block cannot grow more: a byte adds 255 to the length of a match.
+/// The largest expansion of a block: one byte adds at most 255 to the length of a match.
 const MAX_GROWTH: usize = 255;
 /// Few blocks grow by more than this factor.
 const USUAL_GROWTH: usize = 4;
@@ -49,7 +49,7 @@ pub(super) fn compress(data: &[u8], level: Option<i32>, out: &mut Vec<u8>) {
     out.push(header_checksum(&header));
     let mut packed = vec![0; data.len().min(BLOCK_BYTES)];
     for block in data.chunks(BLOCK_BYTES) {
-        // With less room than the block has bytes, it fails where there is nothing to gain.
+        // The output is limited to less than the input, so that compression fails if it saves nothing.
         let room = &mut packed[..block.len() - 1];
         let (length, bytes) = match compress_to_buffer(block, Some(mode), false, room) {
             Ok(size) => (size as u32, &room[..size]),
@@ -130,7 +130,7 @@ impl<'a> Decoder<'a> {
             return Ok(size);
         }
         match self.decompress(block, buffer)? {
-            // Java takes it for the end.
+            // Java would treat such a block as the end of the frame.
             0 => Err(invalid("a block decompresses to zero bytes")),
             count => Ok(count),
         }

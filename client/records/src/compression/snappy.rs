@@ -3,7 +3,7 @@
 //! ```text
 //! 82 'S' 'N' 'A' 'P' 'P' 'Y' 00 | version i32 | oldest reader i32 | { length i32 | raw block }..
 //! ```
-//! Streams may follow each other: where a length should stand, the magic does.
+//! Streams may be concatenated: the magic then appears in place of a length.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use super::window::{Buffer, Pieces};
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const STREAM_HEADER_BYTES: usize = 16;
 const BLOCK_BYTES: usize = 32 * 1024;
-/// A raw block cannot grow more: its densest element makes 64 bytes out of 3.
+/// The largest expansion of a raw block: its densest element yields 64 bytes from 3.
 const MAX_GROWTH: usize = 22;
 
 /// Appends `data` as one stream.

@@ -1,4 +1,4 @@
-//! Sharing with as little moved as possible: the cooperative sticky assignor.
+//! The cooperative sticky assignor, which moves as few partitions as possible.
 //!
 //! Source: KIP-429; `org.apache.kafka.clients.consumer.CooperativeStickyAssignor`.
 
@@ -111,7 +111,7 @@ impl<'a> Table<'a> {
         wanting.min_by_key(|member| self.loads[*member])
     }
 
-    /// Moves partitions from those that have most to those that have least, while that makes them more alike.
+    /// Moves partitions from the most loaded members to the least loaded, while that improves the balance.
     fn even_out(&mut self) {
         loop {
             let mut members: Vec<_> = (0..self.members.len()).collect();

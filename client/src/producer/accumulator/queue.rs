@@ -19,7 +19,7 @@ pub(super) struct Queue {
     pub(super) next_sequence: i32,
     /// The size of the last batch that was sent: the next one may well become as large.
     pub(super) usual_bytes: usize,
-    /// Under which id something was written to the partition.
+    /// The producer id under which a batch was written to the partition.
     pub(super) known: Option<ProducerId>,
     /// The identity and the order of a batch that is certainly not stored. No later one of that identity can be.
     pub(super) gap: Option<(Identity, Order)>,
@@ -101,8 +101,8 @@ impl Queue {
         self.finished_early.retain(|order| oldest.is_some_and(|oldest| oldest < *order));
     }
 
-    /// Takes the first batch out and into flight. A batch that was sent under this identity before, or may
-    /// have been written under another, keeps its stamp: only by that a broker knows it again. Any other gets
+    /// Takes the first batch and marks it as in flight. A batch that was sent under this identity before, or may have
+    /// been written under another, keeps its stamp, by which alone a broker recognizes a duplicate. Any other gets
     /// the next sequence numbers.
     pub(super) fn take(&mut self, identity: Option<Identity>) -> (Batch, Option<Stamp>) {
         let batch = self.batches.pop_front().expect("the caller saw a batch");
@@ -117,7 +117,7 @@ impl Queue {
             }
         });
         if stamp.is_some_and(|stamp| Some(stamp.identity) != identity) {
-            // Its numbers do not hold back those of the new identity: nothing may overtake it.
+            // Its sequence numbers do not order it before the new identity's batches, so it must be sent alone.
             self.known = None;
         }
         (batch, stamp)
