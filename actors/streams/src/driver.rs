@@ -1,8 +1,8 @@
 //! Runs a topology in a test, without a broker.
+//!
+//! The driver calls durable actors with the records that a real caller writes and reads.
 
-mod ask;
 mod cluster;
-mod output;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,13 +10,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_client::RecordHeader;
+use serde::de::DeserializeOwned;
 
 use self::cluster::Cluster;
-use crate::durable::wire::text_header;
+use crate::durable::call::{Output, Service};
+use crate::durable::wire::{REPLY_TO, REQUEST_ID, STRICT, decode_reply, text_header};
 use crate::engine::output::key_hash;
-use crate::engine::{EngineConfig, Input};
+use crate::engine::{Counters, EngineConfig, Input};
 use crate::time::millis;
-use crate::{Error, Key, Record, Topic, TopicId, TopicKind, Topology};
+use crate::{
+    AskError, Attempt, BoxError, Call, Durable, DurableActor, Error, Key, Record, Stored, Topic,
+    TopicId, TopicKind, Topology, Windowed,
+};
 
 /// A record as bytes, to send what a format would not write, or to read headers and dead letters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -310,5 +315,174 @@ impl Driver {
             self.run(|cluster, now| cluster.run(now, true))?;
         }
         Ok(())
+    }
+}
+
+/// Output and state. Reading a topic returns the committed records that were not read before, in the order in
+/// which they were written. Each method returns [`Error::Usage`] for an unknown name or the wrong types.
+impl Driver {
+    /// Reads a topic as bytes.
+    pub fn read_raw(&mut self, topic: &str) -> Result<Vec<RawRecord>, Error> {
+        let id = self.topic(topic)?;
+        let written = self.cluster()?.order[id].len();
+        let from = self.read.insert(id, written).unwrap_or(0);
+        let cluster = self.cluster()?;
+        let raw = |at: &(usize, usize)| {
+            let Input { key, value, timestamp, headers, .. } = cluster.record(id, *at).clone();
+            RawRecord { key, value, timestamp, headers, partition: Some(at.0 as i32) }
+        };
+        Ok(cluster.order[id][from..].iter().map(raw).collect())
+    }
+
+    /// Reads a topic's records. The value of a tombstone is `None`.
+    pub fn changes<K: Key, V: 'static>(
+        &mut self,
+        topic: &Topic<K, V>,
+    ) -> Result<Vec<Record<K, Option<V>>>, Error> {
+        let decode = |raw: RawRecord| {
+            let key = raw.key.as_deref().map(K::decode).transpose()?;
+            Ok(Record {
+                key,
+                value: topic.decode(raw.value.as_ref(), &raw.headers)?,
+                timestamp: raw.timestamp,
+            })
+        };
+        let records: Result<_, crate::BoxError> =
+            self.read_raw(&topic.name)?.into_iter().map(decode).collect();
+        records.map_err(|error| {
+            Error::Usage(format!("a record of topic {} does not decode: {error}", topic.name))
+        })
+    }
+
+    /// Reads a topic's records, without tombstones.
+    pub fn records<K: Key, V: 'static>(
+        &mut self,
+        topic: &Topic<K, V>,
+    ) -> Result<Vec<Record<K, V>>, Error> {
+        let changes = self.changes(topic)?.into_iter();
+        Ok(changes
+            .filter_map(|Record { key, value, timestamp }| {
+                Some(Record { key, value: value?, timestamp })
+            })
+            .collect())
+    }
+
+    /// Reads a topic's values, without tombstones.
+    pub fn values<K: Key, V: 'static>(&mut self, topic: &Topic<K, V>) -> Result<Vec<V>, Error> {
+        Ok(self.records(topic)?.into_iter().map(|record| record.value).collect())
+    }
+
+    /// Returns the value of a key in a key-value store.
+    pub fn get<K: Key, V: Stored>(&mut self, store: &str, key: &K) -> Result<Option<V>, Error> {
+        let query = self.topology.key_value_store(store)?;
+        let mut values = self.cluster()?.views(query.store()).map(|stores| query.get(&stores, key));
+        values.find_map(Result::transpose).transpose()
+    }
+
+    /// Returns all rows of a key-value store, in the order of their encoded keys.
+    pub fn rows<K: Key, V: Stored>(&mut self, store: &str) -> Result<Vec<(K, V)>, Error> {
+        let (query, mut rows) = (self.topology.key_value_store(store)?, Vec::new());
+        for stores in self.cluster()?.views(query.store()) {
+            rows.extend(query.range(&stores, .., usize::MAX)?);
+        }
+        rows.sort_by_cached_key(|(key, _)| crate::key::encoded(key));
+        Ok(rows)
+    }
+
+    /// Returns a key's windows in the store of a windowed aggregation, in the order of their ends.
+    pub fn windows<K: Key, V: Stored>(
+        &mut self,
+        store: &str,
+        key: &K,
+    ) -> Result<Vec<(Windowed<K>, V)>, Error> {
+        let (query, mut rows) = (self.topology.window_store(store)?, Vec::new());
+        for stores in self.cluster()?.views(query.store()) {
+            rows.extend(query.fetch(&stores, key, ..)?);
+        }
+        Ok(rows)
+    }
+
+    /// The committed counts of all tasks, such as those of dropped records.
+    pub fn counters(&self) -> Counters {
+        self.cluster.as_ref().map(|cluster| cluster.counters.clone()).unwrap_or_default()
+    }
+}
+
+impl Driver {
+    /// Sends a command to a durable actor and returns its reply. Commands that the actor sends are handled too.
+    ///
+    /// # Errors
+    /// As [`Caller::ask`](crate::Caller::ask). The outcome is unknown if the driver is paused, a task has stopped, or
+    /// the actor replies later.
+    pub fn ask<A: DurableActor>(
+        &mut self,
+        actors: &Durable<A>,
+        key: impl Into<A::Key>,
+        command: A::Command,
+    ) -> Result<A::Reply, AskError> {
+        self.request(actors, None, key.into(), command)
+    }
+
+    /// Like [`ask`](Self::ask), with a request id. Repeat it to get a reply that the actor gives later.
+    ///
+    /// # Errors
+    /// As `ask`.
+    pub fn ask_with_id<A: DurableActor>(
+        &mut self,
+        actors: &Durable<A>,
+        id: &str,
+        key: impl Into<A::Key>,
+        command: A::Command,
+    ) -> Result<A::Reply, AskError> {
+        self.request(actors, Some(id), key.into(), command)
+    }
+
+    fn request<A: DurableActor>(
+        &mut self,
+        actors: &Durable<A>,
+        id: Option<&str>,
+        key: A::Key,
+        command: A::Command,
+    ) -> Result<A::Reply, AskError> {
+        self.asks += 1;
+        let address = format!("0:driver-{}", self.asks);
+        let mut headers =
+            vec![RecordHeader::new(REPLY_TO, address.clone()), RecordHeader::new(STRICT, "")];
+        headers.extend(id.map(|id| RecordHeader::new(REQUEST_ID, id.to_owned())));
+        let topic = actors.commands();
+        let record = self.encode(&topic, Some(&key), Some(&command), self.now);
+        let record =
+            RawRecord { headers, ..record.map_err(|error| AskError::NotSent(error.to_string()))? };
+        let replies =
+            self.send_raw(&topic.name, record).and_then(|()| self.read_raw(&actors.replies()));
+        let reply = replies
+            .map_err(|error| AskError::OutcomeUnknown(error.to_string()))?
+            .into_iter()
+            .find(|reply| reply.key.as_deref() == Some(address.as_bytes()));
+        let reply = reply.and_then(|reply| reply.value).filter(|_| !self.paused);
+        let reason =
+            if self.paused { "the driver is paused" } else { "the actor has not replied yet" };
+        decode_reply(&reply.ok_or_else(|| AskError::OutcomeUnknown(reason.to_owned()))?)
+    }
+
+    /// Gives each running attempt of a call the result of `run`, in place of its service, and handles the commands that
+    /// follow. Returns the number of attempts. After an error, the next attempt starts when
+    /// [`advance_wall_clock`](Self::advance_wall_clock) passes its backoff. No attempt times out.
+    ///
+    /// # Errors
+    /// The call is not declared, or a task has stopped.
+    pub fn complete_calls<A: DurableActor, In: DeserializeOwned + 'static, Out: Send + 'static>(
+        &mut self,
+        call: &Call<A, In, Out>,
+        mut run: impl FnMut(In, Attempt) -> Result<Out, BoxError>,
+    ) -> Result<usize, Error> {
+        let service =
+            Service::find::<In, Out>(&self.topology.services, call.name).map_err(Error::Usage)?;
+        let count = self.cluster()?.end_attempts(service, &mut |started| {
+            let argument = serde_json::from_str(&started.argument).map_err(BoxError::from);
+            let result = argument.and_then(|argument| run(argument, started.attempt.clone()));
+            (started, result.map(|output| Box::new(output) as Output))
+        });
+        self.settle().map(|()| count)
     }
 }

@@ -9,12 +9,9 @@
 
 pub(crate) mod activity;
 pub(crate) mod call;
-mod call_control;
 pub(crate) mod call_queue;
-mod call_recovery;
 mod caller;
 mod effects;
-mod handler;
 mod held;
 mod identity;
 pub mod inspect;
@@ -48,8 +45,7 @@ use serde::de::DeserializeOwned;
 pub use state::OldState;
 
 use self::call::Service;
-use self::handler::Handler;
-use self::operator::Actors;
+use self::operator::{Actors, Handler};
 use self::timed_rows::TimedRows;
 use crate::query::ReadRow;
 use crate::runtime::{create_topics, existing_topics};

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::call::{Call, Service};
-use super::call_control::{Argument, Cancellation};
 use super::identity::{EffectIds, with_id};
 use super::operator::{Actors, Command};
+use super::pending_calls::{Argument, Cancellation};
 use super::replies::{Replies, ReplyHandle};
 use super::rows::{self, CallRow, StoredHeaders};
 use super::timed_rows::row_key;

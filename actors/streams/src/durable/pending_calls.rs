@@ -1,24 +1,39 @@
-//! The operator's part of calls: it stores them, starts their attempts, and turns their results into commands.
+//! The operator's part of calls: it stores, attempts, recovers and cancels them, and turns their results into commands.
 //!
 //! A call has exactly one [`CallRow`] until it ends. The transaction that removes the row also writes the command with
 //! the result, so the actor receives exactly one. An attempt starts only after its [`CallProgress`] is committed.
+//!
+//! A task that starts puts the stored calls into their queues, and counts the attempts that were interrupted.
+//! Nothing shows whether a call ended its process or only ran at that time, so an interruption never fails a call.
+//! Repeated ones delay it, and each call by another time, until the cause runs alone.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use odeon_streams_pending::Action;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::activity::{ProblemKind, Started};
 use super::call::{Attempt, CallError, Output, TimedOut, rejection, retry_delay};
 use super::call_queue::{ActorId, CallId, CallQueue, NEVER, Pacer};
-use super::call_recovery::Recovery;
+use super::identity::digest;
 use super::operator::{Actors, Command};
-use super::rows::{self, CallProgress, CallRow};
+use super::rows::{self, CALLS, CallProgress, CallRow, PROGRESS, call_key_of};
 use super::wire::{self, brief};
 use crate::engine::program::{Flow, catch, failed};
 use crate::engine::task::{Raw, Task, TaskState};
 use crate::time::{MAX_TIME, millis};
 use crate::{BoxError, RecordHeader};
+
+/// The most rows that are read at a time.
+const PAGE: usize = 16;
+/// From this many interruptions in a row, a call is reported. After one more, it is delayed.
+const SUSPECT: u32 = 2;
+/// The longest time after a start for which a suspect's actor makes no attempts.
+const MAX_PAUSE_MS: i64 = 30_000;
 
 /// How far a task has come in a clean stop.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -349,5 +364,277 @@ impl Actors {
             let fault = failed(format!("call {name} ended without a command: {error}"));
             self.on_behalf_of(raw, headers, task, |_| Err(fault))
         })
+    }
+
+    pub(super) fn begin_recovery(&self, task: &mut Task<'_>) {
+        let now = task.now;
+        let calls = &mut task.actors.calls;
+        for (index, service) in self.services.iter().enumerate() {
+            let pacer = calls.pacers.get(index).cloned().unwrap_or_default();
+            let rate = (service.policy.interval(), pacer);
+            calls.queues.push(CallQueue::new(service.policy.concurrency, rate));
+        }
+        calls.catching_up_since = Some(now);
+        calls.recovery = Some(Recovery { from: vec![CALLS], pauses: BTreeMap::new() });
+    }
+
+    /// Continues to read the stored calls. If the task must pause, it sets the task's backlog.
+    pub(super) fn recover_calls(&self, task: &mut Task<'_>) -> Flow {
+        let Some(mut recovery) = task.actors.calls.recovery.take() else {
+            return Ok(());
+        };
+        let mut has_started = false;
+        while let page = task.scan(self.timers.0, &recovery.from, Some(&[PROGRESS + 1]), PAGE)?
+            && let Some((last, _)) = page.last()
+        {
+            if task.must_pause(&mut has_started) {
+                task.backlog = true;
+                task.actors.calls.recovery = Some(recovery);
+                return Ok(());
+            }
+            recovery.from = [last, &[0][..]].concat();
+            for (key, _) in &page {
+                if key[0] == CALLS
+                    && let Some(call) = self.find_call(key, task)?
+                {
+                    self.recover_call(call, &mut recovery, task);
+                } else if key[0] == PROGRESS
+                    && task.get(self.timers.0, &call_key_of(key))?.is_none()
+                {
+                    // A host of 0.1.2 has ended or moved its call.
+                    self.put(key, None, task);
+                }
+            }
+        }
+        for ((service, actor), pause) in recovery.pauses {
+            let until = task.now + pause.min(MAX_PAUSE_MS);
+            task.actors.calls.queues[service].pause(actor, until);
+        }
+        self.end_attempts(task)
+    }
+
+    fn recover_call(&self, mut call: StoredCall, recovery: &mut Recovery, task: &mut Task<'_>) {
+        let calls = &mut task.actors.calls;
+        if let Some(service) = call.service.filter(|_| calls.inherited.remove(&call.key)) {
+            return calls.queues[service].start(call.id, call.row.argument.len());
+        }
+        if call.progress.is_running {
+            self.count_interruption(&mut call, task);
+        }
+        let service = match self.service_for(&call) {
+            Ok(service) => service,
+            Err(reason) => return self.leave_call(call, reason, task),
+        };
+        let deadline = self.deadline(service, &call);
+        if call.progress.waits.take().is_some() || call.progress.due > deadline {
+            call.progress.due = call.progress.due.min(deadline);
+            self.save_progress(&call, task);
+        }
+        if call.progress.cancelled.is_some() {
+            return task.actors.calls.cancelled.push_back(call.key);
+        }
+        task.actors.calls.queues[service].push(call.id, call.progress.due);
+        let interruptions = call.progress.interruptions;
+        if interruptions >= SUSPECT {
+            let pause = recovery.pauses.entry((service, call.id.0)).or_default();
+            *pause = least_delay(interruptions).max(*pause);
+            let reason = format!(
+                "{interruptions} attempts in a row of its call {} were interrupted, so the call may be what ends its \
+                 host; `odeon actor cancel {} --id {} --execute` ends it",
+                call.name, task.description.application, call.row.idempotency_key
+            );
+            self.report(ProblemKind::Call, &call.row.actor.0, &reason, true, task);
+        }
+    }
+
+    fn count_interruption(&self, call: &mut StoredCall, task: &mut Task<'_>) {
+        let interruptions = call.progress.interruptions.saturating_add(1);
+        let delay = least_delay(interruptions);
+        let random = digest(&[call.row.idempotency_key.as_bytes(), &interruptions.to_be_bytes()]);
+        let jitter = random.as_u64_pair().1.cast_signed().rem_euclid(delay + 1);
+        call.progress.is_running = false;
+        call.progress.interruptions = interruptions;
+        call.progress.due = task.now + delay + jitter;
+        task.counters.interrupted_attempts += 1;
+        self.save_progress(call, task);
+    }
+
+    /// Applies the calls and cancellations of a command, in the order in which its handler requested them.
+    pub(super) fn change_calls(
+        &self,
+        command: &Command,
+        calls: Vec<(usize, CallRow)>,
+        cancellations: &[Cancellation],
+        task: &mut Task<'_>,
+    ) -> Flow {
+        let actor = &command.key;
+        let mut cancellations = cancellations.iter().peekable();
+        for (index, (service, call)) in calls.into_iter().enumerate() {
+            while let Some(request) = cancellations.next_if(|request| request.after == index) {
+                self.cancel_own_calls(actor, request, task)?;
+            }
+            self.request_call(service, call, command, task);
+        }
+        cancellations.try_for_each(|request| self.cancel_own_calls(actor, request, task))
+    }
+
+    fn cancel_own_calls(&self, actor: &Bytes, request: &Cancellation, task: &mut Task<'_>) -> Flow {
+        let id = ActorId::of(actor);
+        for row in task.actors.calls.queues[request.service].calls_of(id) {
+            let call = self.queued_call(request.service, (id, row), task)?;
+            let is_equal = |argument: &Argument| argument.matches(&call.row.argument);
+            if call.row.actor.0 == actor && request.argument.as_ref().is_none_or(is_equal) {
+                self.cancel_call(call, "its actor", task);
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out an operator's request, if the command has one and the call is still pending.
+    pub(super) fn control_call(&self, command: &Command, task: &mut Task<'_>) -> Flow {
+        let request =
+            [Action::Retry, Action::Cancel, Action::Discard].into_iter().find_map(|action| {
+                let header = command.headers.iter().find(|one| one.key == action.header())?;
+                Some((action, header.value.as_ref()?))
+            });
+        let Some((action, key)) = request.filter(|(_, key)| key.starts_with(&[CALLS])) else {
+            return Ok(());
+        };
+        let call = self.find_call(key, task)?;
+        let Some(call) = call.filter(|call| call.row.actor.0 == command.key) else {
+            return Ok(());
+        };
+        match (action, self.service_for(&call)) {
+            (Action::Retry, Ok(service)) => self.retry_call(service, call, task),
+            (Action::Retry, Err(_)) => {}
+            (Action::Discard, Err(reason)) => {
+                dequeue(&call, task);
+                let fault = failed(format!("an operator discarded it; {reason}"));
+                self.remove_call(&call, Err(fault), task)?;
+            }
+            (Action::Cancel | Action::Discard, _) => self.cancel_call(call, "an operator", task),
+        }
+        Ok(())
+    }
+
+    fn retry_call(&self, service: usize, mut call: StoredCall, task: &mut Task<'_>) {
+        let now = task.now;
+        let queue = &mut task.actors.calls.queues[service];
+        queue.pause(call.id.0, 0);
+        if call.progress.due > now && queue.remove(call.id, call.progress.due) {
+            queue.push(call.id, now);
+            call.progress.due = now;
+            self.save_progress(&call, task);
+        }
+    }
+
+    /// Stores the call's result. Its command follows when the bundle has room, or on a host that can make it.
+    fn cancel_call(&self, mut call: StoredCall, by: &str, task: &mut Task<'_>) {
+        if call.progress.cancelled.is_some() {
+            return;
+        }
+        let may_have_started = !task.actors.calls.unattempted.contains(&call.sequence());
+        call.progress.cancelled = Some(match may_have_started {
+            true => {
+                CallError::OutcomeUnknown(format!("cancelled by {by}; an attempt may have started"))
+            }
+            false => CallError::Rejected(format!("cancelled by {by} before any attempt")),
+        });
+        call.progress.is_running = false;
+        dequeue(&call, task);
+        self.save_progress(&call, task);
+        task.actors.calls.cancelled.push_back(call.key);
+    }
+
+    pub(super) fn end_cancelled_calls(&self, task: &mut Task<'_>) -> Flow {
+        while !task.is_full()
+            && let Some(key) = task.actors.calls.cancelled.pop_front()
+        {
+            if let Some(call) = self.find_call(&key, task)?
+                && let Some(result) = call.progress.cancelled.clone()
+            {
+                match self.service_for(&call) {
+                    Ok(service) => self.end_call(service, &call, Err(result), task)?,
+                    Err(reason) => self.leave_call(call, reason, task),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Recovery {
+    /// The key of the next row.
+    from: Vec<u8>,
+    /// For how long each actor is paused in each service. Its other calls may end the process too, and the host needs
+    /// time to read a request to cancel them.
+    pauses: BTreeMap<(usize, ActorId), i64>,
+}
+
+/// The least delay after this many interruptions, in milliseconds.
+fn least_delay(interruptions: u32) -> i64 {
+    match interruptions.saturating_sub(SUSPECT) {
+        0 => 0,
+        doublings => 1000 << doublings.min(30),
+    }
+}
+
+/// A handler's request to cancel calls of its actor.
+pub(super) struct Cancellation {
+    /// How many calls the handler had requested before.
+    pub(super) after: usize,
+    pub(super) service: usize,
+    /// Selects the calls with this argument.
+    pub(super) argument: Option<Argument>,
+}
+
+/// An argument as this release reads it. Another release may have stored the same one with more or fewer fields.
+pub(super) struct Argument {
+    value: Value,
+    read: fn(&str) -> serde_json::Result<Value>,
+}
+
+impl Argument {
+    pub(super) fn new<In: Serialize + DeserializeOwned>(json: &str) -> Flow<Self> {
+        let read = |json: &str| {
+            serde_json::from_slice(&serde_json::to_vec(&serde_json::from_str::<In>(json)?)?)
+        };
+        Ok(Self { value: read(json).map_err(failed)?, read })
+    }
+
+    fn matches(&self, stored: &str) -> bool {
+        catch(|| (self.read)(stored).map_err(failed)).is_ok_and(|value| value == self.value)
+    }
+}
+
+/// Takes a call out of its queue, and has its attempt dropped.
+fn dequeue(call: &StoredCall, task: &mut Task<'_>) {
+    let (Some(service), activity) = (call.service, &mut task.actors) else {
+        return;
+    };
+    let queue = &mut activity.calls.queues[service];
+    queue.remove(call.id, call.progress.due);
+    queue.remove(call.id, NEVER);
+    if queue.finish(call.id, false) {
+        activity.work.started.retain(|started| started.row != call.key);
+        activity.work.cancelled.push(call.key.clone());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_argument_matches_what_an_older_or_a_newer_release_has_stored_for_it() {
+        #[derive(Serialize, serde::Deserialize)]
+        struct Charge {
+            cents: u8,
+            note: Option<u8>,
+        }
+        let argument = Argument::new::<Charge>(r#"{"cents":1,"note":null}"#).ok().unwrap();
+        let stored = [r#"{"cents":1}"#, r#"{"cents":1,"new":2}"#, r#"{"cents":2}"#, "1"];
+        assert_eq!(stored.map(|json| argument.matches(json)), [true, true, false, false]);
     }
 }

@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::handler::Recipients;
-use super::operator::{Actors, Command};
+use super::operator::{Actors, Command, Recipients};
 use super::timed_rows::row_key;
 use super::wire::{self, Outcome, REPLY_TO, REQUEST_ID};
 use crate::DAY;
