@@ -12,7 +12,7 @@ use crate::promote::Part;
 use crate::topics::outdated_settings;
 use crate::{Mirror, MirrorConfig, MirrorError, MirroredTopic, Target, problem};
 
-pub use crate::comparison::omissions::Missing;
+pub use crate::comparison::Missing;
 pub use crate::comparison::parse_accepted;
 
 /// The age at which a report counts as absent, and a round of positions as stalled. Health uses the same.

@@ -1,28 +1,28 @@
-//! Decides which requests the copier sends. Pure.
+//! Decides which requests the copier sends within its byte budget, and summarizes its progress. Pure.
 //!
 //! Each source broker has at most one fetch in flight, and each target broker one append. A partition can have one
 //! chunk in flight and one queued, so fetching overlaps with appending.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use odeon_client::ClientError;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition, mirror};
+use odeon_model::mirror::{self, MirrorProblem};
+use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
 
+use self::pace::{Pace, RateLimit};
 use super::locate::{Location, Wanted};
-use super::partition::{Cause, Chunk, Partition, Response};
+use super::partition::{Cause, Chunk, Partition, Phase, Response};
 use super::{Assignments, Now, Schemas};
 use crate::endpoint::{Fetch, Fetched, PerPartition};
+use crate::progress::{Summary, request_problem};
 use crate::target::{Append, partitions};
-use crate::{MirrorConfig, Offsets, SCHEMAS, remedy};
-use pace::{Pace, RateLimit};
+use crate::{MirrorConfig, Offsets, SCHEMAS, problem, remedy};
 
 mod pace;
-mod requests;
-mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +31,19 @@ const PARTITION_OVERHEAD: usize = 1024;
 /// The size of a fetch response's entry for one partition, besides its batches.
 const ENTRY_BYTES: usize = 64;
 const SCHEMAS_RETRY: Duration = Duration::from_millis(500);
+/// Several searches run concurrently, so that one that waits for a dead broker does not block the others.
+const MAX_SEARCHES: usize = 4;
+const PARTITIONS_PER_SEARCH: usize = 1000;
+const MAX_FETCH_BYTES: usize = 8 * 1024 * 1024;
+/// A source collects this much before it responds, so that a trickle of records costs few requests.
+const MIN_FETCH_BYTES: usize = 64 * 1024;
+/// How long a broker's next fetch waits for a queued chunk to leave. A fetch without that partition could keep it
+/// waiting for the idle ones.
+const LINGER: Duration = Duration::from_millis(100);
+/// Shorter failures are normal while a leader moves.
+const REPORT_AFTER: Duration = Duration::from_secs(5);
+/// How long a partition with lag may make no progress.
+const STALLED_AFTER: Duration = Duration::from_secs(20);
 
 /// The result of an [`Effect`].
 #[derive(Debug)]
@@ -366,6 +379,221 @@ impl Flow {
                 || &*key.topic == SCHEMAS
         })
     }
+
+    fn start_locating(&mut self, now: Now) {
+        while self.locating < MAX_SEARCHES {
+            let attempt = self.attempts + 1;
+            let due = self.partitions.iter_mut().filter_map(|(key, one)| match one.phase {
+                Phase::Waiting(until) if until <= now.monotonic => Some((until, key, one)),
+                _ => None,
+            });
+            let mut due: Vec<_> = due.collect();
+            // Those that have waited longest come first, so that failing partitions cannot keep the others out.
+            due.sort_by_key(|(until, ..)| *until);
+            let mut wanted = Wanted::new();
+            for (_, key, partition) in due.into_iter().take(PARTITIONS_PER_SEARCH) {
+                partition.phase = Phase::Locating;
+                partition.attempt = attempt;
+                wanted.insert(key.clone(), Arc::clone(&partition.topic));
+            }
+            if wanted.is_empty() {
+                return;
+            }
+            self.attempts = attempt;
+            self.locating += 1;
+            self.effects.push(Effect::Locate(attempt, wanted));
+        }
+    }
+
+    fn start_appends(&mut self) {
+        let mut ready = BTreeMap::<NodeId, Vec<_>>::new();
+        for (key, partition) in &self.partitions {
+            if let Some(location) = partition.location()
+                && self.may_append(key, partition)
+                && !self.appending.contains_key(&location.target)
+            {
+                ready.entry(location.target).or_default().push((partition.served, key.clone()));
+            }
+        }
+        for (broker, mut keys) in ready {
+            keys.sort();
+            let (mut sent, mut size) = (Vec::new(), PARTITION_OVERHEAD);
+            for (_, key) in keys {
+                let Some(partition) = self.partitions.get_mut(&key) else {
+                    continue;
+                };
+                let taken = partition.queued.take_if(|chunk| {
+                    size += chunk.batches.len() + PARTITION_OVERHEAD;
+                    sent.is_empty() || size <= self.max_request_bytes
+                });
+                sent.extend(taken.map(|chunk| (key, partition.attempt, chunk)));
+            }
+            let appends = sent.iter().map(|(key, _, chunk)| Append {
+                partition: key.clone(),
+                tag: chunk.tag.clone(),
+                batches: chunk.batches.clone(),
+            });
+            self.effects.push(Effect::Append(broker, appends.collect()));
+            self.appending.insert(broker, sent);
+        }
+    }
+
+    /// The bytes of the responses in memory, and those that the fetches in flight may return.
+    fn used_bytes(&self) -> usize {
+        let held =
+            self.responses.iter().filter_map(Weak::upgrade).map(|response| response.size_bytes);
+        held.chain(self.fetching.values().map(|fetch| fetch.max_bytes)).sum()
+    }
+
+    fn start_fetches(&mut self, now: Now) {
+        self.responses.retain(|response| response.strong_count() > 0);
+        if now.monotonic < self.rate.paid_at {
+            return;
+        }
+        let (mut brokers, mut lanes) = (BTreeSet::new(), BTreeMap::<NodeId, Lane<'_>>::new());
+        for (key, partition) in &self.partitions {
+            let Some(broker) = partition.location().map(|location| location.source.broker) else {
+                continue;
+            };
+            brokers.insert(broker);
+            if self.fetching.contains_key(&broker) {
+                continue;
+            }
+            let lane = lanes.entry(broker).or_default();
+            if let Some(chunk) = &partition.queued {
+                lane.lingers |= now.monotonic < chunk.response.received.monotonic + LINGER;
+            } else if partition.fetch_offset().is_some() {
+                lane.ready.push((key, partition));
+            }
+        }
+        // Each broker can have one response being appended while it sends the next.
+        let budget = self.buffer_bytes.min(self.rate.bytes_per_second.unwrap_or(usize::MAX));
+        let share = (budget / (2 * brokers.len().max(1))).min(MAX_FETCH_BYTES);
+        let mut lanes = Vec::from_iter(lanes);
+        lanes.sort_by_key(|(broker, _)| self.paces.get(broker).map(|pace| pace.last_response));
+        let (mut used, lacks_schemas) = (self.used_bytes(), self.lacks_schemas());
+        for (broker, mut lane) in lanes {
+            let pace = self.paces.get(&broker).copied().unwrap_or_default();
+            let max_bytes = share.min(pace.max_bytes.unwrap_or(share));
+            if lane.lingers || used + max_bytes > self.buffer_bytes {
+                // The records that fill the buffer wait for the schemas, so those must not wait for room.
+                lane.ready.retain(|(key, _)| lacks_schemas && &*key.topic == SCHEMAS);
+            }
+            if lane.ready.is_empty() || pace.throttled_until > Some(now.monotonic) {
+                continue;
+            }
+            used += max_bytes;
+            let expects_records = lane.ready.iter().any(|(_, one)| one.has_unfetched());
+            let read_wait_ms = expects_records.then_some(self.fetch_wait_ms);
+            let fetching = Fetching {
+                attempts: lane
+                    .ready
+                    .iter()
+                    .map(|(key, one)| ((*key).clone(), one.attempt))
+                    .collect(),
+                max_bytes,
+                requested_ms: now.ms,
+                expects_records,
+            };
+            self.fetching.insert(broker, fetching);
+            self.effects.push(Effect::Fetch(
+                broker,
+                lane.into_fetch(max_bytes, lacks_schemas, read_wait_ms),
+            ));
+        }
+    }
+
+    /// Sums up the partitions, and the bytes that were copied since the last call.
+    pub(super) fn summarize(&mut self, now: Now) -> Summary {
+        let mut summary = Summary {
+            partitions: self.partitions.len() as u64,
+            copied_bytes: std::mem::take(&mut self.copied_bytes),
+            problems: self.schemas_problem(now).into_iter().collect(),
+            ..Summary::default()
+        };
+        for partition in self.partitions.values_mut() {
+            partition.watch_lag(now);
+        }
+        let sizes: Vec<_> =
+            self.partitions.values().filter_map(|one| one.bytes_per_offset).collect();
+        let usual_size =
+            (!sizes.is_empty()).then(|| sizes.iter().sum::<f64>() / sizes.len() as f64);
+        let mut remaining = 0.0;
+        for (key, partition) in &self.partitions {
+            summary.lag += partition.lag();
+            remaining +=
+                partition.lag() as f64 * partition.bytes_per_offset.or(usual_size).unwrap_or(0.0);
+            let complete = summary.complete_ms.entry(Arc::clone(&key.topic)).or_insert(i64::MAX);
+            *complete = partition.complete_ms().min(*complete);
+            if partition.is_in_first_copy() && summary.first_copy.last() != Some(&key.topic) {
+                summary.first_copy.push(Arc::clone(&key.topic));
+            }
+            let last_topic = summary.problems.last().and_then(|last| last.topic.as_deref());
+            if last_topic != Some(&*key.topic) {
+                summary.problems.extend(self.partition_problem(key, partition, now));
+            }
+        }
+        summary.remaining_bytes =
+            (usual_size.is_some() || summary.lag == 0).then_some(remaining as u64);
+        summary
+    }
+
+    fn partition_problem(
+        &self,
+        key: &TopicPartition,
+        partition: &Partition,
+        now: Now,
+    ) -> Option<MirrorProblem> {
+        if let Some(failure) = &partition.failure
+            && let Some(error) = &failure.error
+            && now.monotonic >= failure.since + REPORT_AFTER
+        {
+            return Some(request_problem(Some(&key.topic), "copy records", error));
+        }
+        let (offset, since) = partition.lags_at?;
+        let waited = now.monotonic.saturating_sub(since);
+        if waited < STALLED_AFTER || self.schemas_problem(now).is_some() {
+            return None;
+        }
+        let location = partition.location();
+        let pace = location.and_then(|at| self.paces.get(&at.source.broker));
+        let pace = pace.copied().unwrap_or_default();
+        let recently = Some(now.monotonic.saturating_sub(STALLED_AFTER));
+        let (reason, remedy) = if location.is_none_or(|at| at.end > offset) {
+            ("its requests do not finish", "check both clusters and the network")
+        } else if pace.throttled_until > recently {
+            ("the source throttles the copier", "raise the copier's quota at the source, or wait")
+        } else if self.rate.paid_at > now.monotonic {
+            ("the copier is at its rate limit", "raise max.bytes.per.second, or wait")
+        } else if pace.served_at > recently {
+            (
+                "the source returns only other partitions' records",
+                "wait for those to catch up; if they have, check that a consumer can read this offset",
+            )
+        } else {
+            (
+                "the source returns no records",
+                "check that a consumer can read this offset; for tiered storage, raise the mirror's fetch.max.wait.ms",
+            )
+        };
+        let seconds = waited.as_secs();
+        let cause = format!(
+            "{key} has lag, and has made no progress at offset {offset} for {seconds} s: {reason}"
+        );
+        Some(problem(Some(&key.topic), cause, remedy))
+    }
+
+    fn schemas_problem(&self, now: Now) -> Option<MirrorProblem> {
+        self.gate.closed_since.filter(|since| now.monotonic >= *since + REPORT_AFTER)?;
+        let cause = match &self.gate.error {
+            Some(error) => {
+                format!("all records wait, because the end of {SCHEMAS} is unknown: {error}")
+            }
+            None => format!("all records wait for schemas that the copy of {SCHEMAS} lacks"),
+        };
+        let remedy = "solve the problem of that topic, or add it to topics.exclude and move the schemas another way";
+        Some(problem(Some(SCHEMAS), cause, remedy))
+    }
 }
 
 fn rejects_batches(code: ErrorCode) -> bool {
@@ -377,4 +605,43 @@ fn concerns_topic(code: ErrorCode) -> bool {
     use ErrorCode::{InconsistentTopicId, UnknownTopicId, UnknownTopicOrPartition};
     code == mirror::WRONG_STATE
         || matches!(code, InconsistentTopicId | UnknownTopicId | UnknownTopicOrPartition)
+}
+
+/// The partitions of one source broker that can be fetched.
+#[derive(Default)]
+struct Lane<'a> {
+    ready: Vec<(&'a TopicPartition, &'a Partition)>,
+    lingers: bool,
+}
+
+impl Lane<'_> {
+    /// `read_wait_ms` is given if records exist. A broker then waits only for its remote storage.
+    fn into_fetch(
+        mut self,
+        max_bytes: usize,
+        lacks_schemas: bool,
+        read_wait_ms: Option<usize>,
+    ) -> Fetch {
+        // A broker fills its response in this order, so the partition that was served last must come last.
+        self.ready
+            .sort_by_key(|(key, one)| (!(lacks_schemas && &*key.topic == SCHEMAS), one.served));
+        let is_urgent = lacks_schemas || self.ready.iter().any(|(_, one)| one.is_urgent());
+        let min_bytes = if is_urgent || read_wait_ms.is_some() {
+            1
+        } else {
+            MIN_FETCH_BYTES.min(max_bytes / 2)
+        };
+        // Every request lists all partitions, so the more there are, the rarer an idle mirror's requests.
+        let max_wait_ms = read_wait_ms.unwrap_or((100 + self.ready.len() / 5).min(1000));
+        let partitions = self.ready.iter().filter_map(|(key, one)| {
+            Some(((*key).clone(), one.location()?.source, one.fetch_offset()?))
+        });
+        let int = |value: usize| i32::try_from(value).unwrap_or(i32::MAX);
+        Fetch {
+            partitions: partitions.collect(),
+            min_bytes: int(min_bytes),
+            max_bytes: int(max_bytes),
+            max_wait_ms: int(max_wait_ms),
+        }
+    }
 }
