@@ -2,7 +2,6 @@
 
 mod history;
 mod incremental;
-mod recovery;
 mod row_changes;
 mod statements;
 mod tracker;

@@ -9,7 +9,7 @@ use crate::catalog::{self, Server, TableInfo};
 use crate::config::Options;
 use crate::connection::{has_code, quote};
 use crate::layout::Layout;
-use crate::publication::creation;
+use crate::publication;
 use crate::session::{Mode, Session};
 use crate::slot::Slot;
 
@@ -88,7 +88,7 @@ async fn collect(
         };
         errors.extend(problem.map(|message| ConfigError::new("slot.name", message)));
         if layout.publication.is_none() {
-            errors.extend(creation::statement(options, &server, &layout.tables).err());
+            errors.extend(publication::creation_statement(options, &server, &layout.tables).err());
         }
     }
     // A table that has appeared since the start must not prevent a change of other settings.

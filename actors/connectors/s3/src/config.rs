@@ -1,8 +1,7 @@
-//! The sink's keys.
+//! The sink's keys, and those of Confluent's sink that it does not implement.
 
 #[cfg(test)]
 pub(crate) mod tests;
-mod unsupported;
 
 use jiff::tz::TimeZone;
 use odeon_connect::{ConfigError, Password, Properties};
@@ -254,7 +253,7 @@ pub(crate) enum OnNull {
 impl S3Config {
     /// Rejects the keys of Confluent's sink whose effect is not implemented.
     pub(crate) fn check_supported(&self) -> Result<(), ConfigError> {
-        unsupported::check(&self.others)
+        check_unsupported(&self.others)
     }
 
     pub(crate) fn time_zone(&self) -> Result<TimeZone, ConfigError> {
@@ -306,4 +305,44 @@ defaults! {
     part_size: u32 = 25 << 20;
     retries: u32 = 3;
     backoff_ms: u32 = 200;
+}
+
+/// Each key, the values that change nothing, and what the sink does instead.
+const UNSUPPORTED_KEYS: &[(&str, &[&str], &str)] = &[
+    (
+        "schema.compatibility",
+        &["NONE"],
+        "records are not projected; a new schema starts a new object",
+    ),
+    ("directory.delim", &["/"], "directories are separated by /"),
+    ("enable.conditional.writes", &["true"], "the sink never overwrites an object"),
+    ("s3.schema.partition.affix.type", &["NONE"], "paths do not contain schema names"),
+    ("s3.wan.mode", &["false"], "the sink does not select an accelerated endpoint"),
+    ("s3.sse.customer.key", &[], "the sink does not send encryption keys"),
+    (
+        "s3.credentials.provider.aws.access.key.id",
+        &[],
+        "set aws.access.key.id and aws.secret.access.key",
+    ),
+    ("s3.object.tagging.key.value.pairs", &[], "objects have only the tags of s3.object.tagging"),
+    ("partitioner.max.open.files", &["-1"], "open objects are limited by s3.spool.max.bytes"),
+    ("mode", &["GENERIC"], "the sink writes no backup metadata"),
+    ("hive.integration", &["false"], "the sink does not update a Hive metastore"),
+    ("csfle.enabled", &["false"], "the sink does not decrypt fields"),
+];
+
+/// The error does not quote the value, because some of them are secrets.
+fn check_unsupported(properties: &Properties) -> Result<(), ConfigError> {
+    for (key, neutral, instead) in UNSUPPORTED_KEYS {
+        let value = properties.get(*key).map_or("", |value| simple_name(value.trim()));
+        if value.is_empty() || neutral.iter().any(|it| it.eq_ignore_ascii_case(value)) {
+            continue;
+        }
+        let message = match neutral.first() {
+            Some(only) => format!("{key} supports only the value {only}: {instead}"),
+            None => format!("{key} is not supported: {instead}"),
+        };
+        return Err(ConfigError::new(*key, message));
+    }
+    Ok(())
 }

@@ -1,10 +1,27 @@
 //! The patterns of Java's `SimpleDateFormat`, in UTC and the US locale.
-
-mod parse;
+//!
+//! Parsing is as lenient as Java's: fields roll over and trailing text is ignored.
 
 use std::fmt::Write;
 
 use super::calendar::{DAY_MS, civil, first_of_month, weekday};
+
+/// Zone names with their offsets in hours.
+const ZONES: [(&str, i64); 13] = [
+    ("UTC", 0),
+    ("Coordinated Universal Time", 0),
+    ("GMT", 0),
+    ("CET", 1),
+    ("CEST", 2),
+    ("EST", -5),
+    ("EDT", -4),
+    ("CST", -6),
+    ("CDT", -5),
+    ("MST", -7),
+    ("MDT", -6),
+    ("PST", -8),
+    ("PDT", -7),
+];
 
 const MONTHS: [&str; 12] = [
     "January",
@@ -122,5 +139,189 @@ impl DatePattern {
             let _ = write!(out, "{number:0count$}");
         }
         out
+    }
+
+    /// Returns why the pattern can only format, and not parse.
+    pub(crate) fn format_only(&self) -> Option<&'static str> {
+        let has = |letters: &str| {
+            self.tokens
+                .iter()
+                .any(|token| matches!(token, Token::Field(letter, _) if letters.contains(*letter)))
+        };
+        if has("YwWF") {
+            Some("the week fields Y, w, W and F cannot be parsed; the calendar year is yyyy")
+        } else if has("Eu") && !has("dD") {
+            Some("a day of the week (E or u) cannot be parsed without a day of the month (d)")
+        } else {
+            None
+        }
+    }
+
+    /// Returns milliseconds since the epoch, or `None` if the text does not match.
+    pub(crate) fn parse(&self, text: &str) -> Option<i64> {
+        let mut input = Input(text);
+        let mut fields = Fields::default();
+        for (index, token) in self.tokens.iter().enumerate() {
+            match *token {
+                Token::Literal(character) => input.0 = input.0.strip_prefix(character)?,
+                Token::Field(letter, count) => {
+                    // Only the width separates adjacent fields, as in yyyyMMdd.
+                    let adjacent = self.tokens.get(index + 1).is_some_and(|next| is_numeric(*next));
+                    fields.read(&mut input, letter, count, adjacent)?;
+                }
+            }
+        }
+        fields.timestamp_ms()
+    }
+}
+
+#[derive(Default)]
+struct Fields {
+    before_christ: bool,
+    year: Option<i64>,
+    month: i64,
+    day_of_month: Option<i64>,
+    day_of_year: Option<i64>,
+    hour_of_day: Option<i64>,
+    hour_of_half_day: i64,
+    afternoon: bool,
+    minute: i64,
+    second: i64,
+    millisecond: i64,
+    offset_minutes: i64,
+}
+
+fn is_numeric(token: Token) -> bool {
+    match token {
+        Token::Field('M' | 'L', count) => count < 3,
+        Token::Field(letter, _) => !"GEazZX".contains(letter),
+        Token::Literal(_) => false,
+    }
+}
+
+impl Fields {
+    fn read(
+        &mut self,
+        input: &mut Input<'_>,
+        letter: char,
+        count: usize,
+        adjacent: bool,
+    ) -> Option<()> {
+        input.0 = input.0.trim_start_matches([' ', '\t']);
+        match letter {
+            'G' => self.before_christ = input.name(["BC", "AD"])? == 0,
+            'a' => self.afternoon = input.name(["AM", "PM"])? == 1,
+            'E' => {
+                _ = input.name(WEEKDAYS).or_else(|| input.name(WEEKDAYS.map(|name| &name[..3])))?
+            }
+            'M' | 'L' if count >= 3 => {
+                self.month =
+                    input.name(MONTHS).or_else(|| input.name(MONTHS.map(|name| &name[..3])))?
+                        as i64;
+            }
+            'z' | 'Z' => self.offset_minutes = input.zone()?,
+            'X' => self.offset_minutes = input.iso_offset(count)?,
+            _ => {
+                let before = input.0.len();
+                let number = input.number(if adjacent { count } else { usize::MAX })?;
+                let two_digits = number >= 0 && before - input.0.len() == 2;
+                match letter {
+                    'y' if count <= 2 && two_digits => self.year = Some(1950 + (number + 50) % 100),
+                    'y' => self.year = Some(number),
+                    'M' | 'L' => self.month = number - 1,
+                    'd' => (self.day_of_month, self.day_of_year) = (Some(number), None),
+                    'D' => self.day_of_year = Some(number),
+                    'H' => self.hour_of_day = Some(number),
+                    'k' => self.hour_of_day = Some(if number == 24 { 0 } else { number }),
+                    'K' => self.hour_of_half_day = number,
+                    'h' => self.hour_of_half_day = if number == 12 { 0 } else { number },
+                    'm' => self.minute = number,
+                    's' => self.second = number,
+                    'S' => self.millisecond = number,
+                    'u' => {}
+                    _ => return None,
+                }
+            }
+        }
+        Some(())
+    }
+
+    fn timestamp_ms(&self) -> Option<i64> {
+        let year = self.year.unwrap_or(1970);
+        let year = if self.before_christ { 1 - year } else { year };
+        let day = match self.day_of_year {
+            Some(day) => first_of_month(year, 0) + day - 1,
+            None => first_of_month(year, self.month) + self.day_of_month.unwrap_or(1) - 1,
+        };
+        let hour =
+            self.hour_of_day.unwrap_or(self.hour_of_half_day + 12 * i64::from(self.afternoon));
+        let seconds = (hour * 60 + self.minute - self.offset_minutes) * 60 + self.second;
+        day.checked_mul(DAY_MS)?.checked_add(seconds * 1000 + self.millisecond)
+    }
+}
+
+/// The text that is not read yet.
+struct Input<'a>(&'a str);
+
+impl Input<'_> {
+    /// Reads one of the names in any case, and returns its index.
+    fn name<const N: usize>(&mut self, names: [&str; N]) -> Option<usize> {
+        let starts = |name: &&str| {
+            self.0.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name))
+        };
+        let index = names.iter().position(starts)?;
+        self.0 = &self.0[names[index].len()..];
+        Some(index)
+    }
+
+    /// Reads a 32-bit number of at most `width` characters.
+    fn number(&mut self, width: usize) -> Option<i64> {
+        let part =
+            |(index, byte): &(usize, u8)| byte.is_ascii_digit() || (*index == 0 && *byte == b'-');
+        let (number, rest) =
+            self.0.split_at(self.0.bytes().take(width).enumerate().take_while(part).count());
+        self.0 = rest;
+        number.parse::<i32>().ok().map(i64::from)
+    }
+
+    /// Reads `least` to two digits, as a number below `limit`.
+    fn digits(&mut self, least: usize, limit: i64) -> Option<i64> {
+        let count = self.0.bytes().take(2).take_while(u8::is_ascii_digit).count();
+        self.number(count).filter(|number| count >= least && *number < limit)
+    }
+
+    fn sign(&mut self) -> Option<i64> {
+        self.name(["+", "-"]).map(|index| [1, -1][index])
+    }
+
+    /// Reads `+0100`, `GMT+1:00` or a zone's name, as minutes east of UTC.
+    fn zone(&mut self) -> Option<i64> {
+        if self.0.starts_with(['+', '-']) {
+            return self.iso_offset(2);
+        }
+        let (name, hours) = ZONES[self.name(ZONES.map(|(name, _)| name))?];
+        if name == "GMT"
+            && let Some(sign) = self.sign()
+        {
+            let hours = self.digits(1, 24)?;
+            self.name([":"])?;
+            return Some(sign * (hours * 60 + self.digits(2, 60)?));
+        }
+        Some(hours * 60)
+    }
+
+    /// Reads `Z`, or by the count of letters `+01`, `+0100` or `+01:00`, as minutes east of UTC.
+    fn iso_offset(&mut self, count: usize) -> Option<i64> {
+        if let Some(rest) = self.0.strip_prefix('Z') {
+            self.0 = rest;
+            return Some(0);
+        }
+        let sign = self.sign()?;
+        let hours = self.digits(2, 24)?;
+        if count == 3 {
+            self.name([":"])?;
+        }
+        let minutes = if count == 1 { 0 } else { self.digits(2, 60)? };
+        Some(sign * (hours * 60 + minutes))
     }
 }
