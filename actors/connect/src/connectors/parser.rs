@@ -130,11 +130,8 @@ impl Parser {
             let known = (rest - rest % unit).saturating_sub(unit);
             let length = line.as_ref().map_or(known, |line| line.text.len());
             let mut reject = |until: usize, reason: String| {
-                let place = match cursor.line {
-                    Some(line) => format!("line {}", line.saturating_add(1)),
-                    None => format!("byte {}", cursor.position + at as u64),
-                };
-                output.reject(chunk.slice(at..until), format!("{name:?}, {place}: {reason}"))
+                let location = location(cursor.line, cursor.position + at as u64);
+                output.reject(chunk.slice(at..until), format!("{name:?}, {location}: {reason}"))
             };
             if cursor.skipping || length > self.max_line_bytes {
                 let limit = self.max_line_bytes;
@@ -270,5 +267,13 @@ impl Parser {
             Ok(value) => Step::Take(value, line, 1),
             Err(reason) => Step::Reject(reason),
         }
+    }
+}
+
+/// Names the start of a record in a message.
+fn location(lines_before: Option<u64>, position: u64) -> String {
+    match lines_before {
+        Some(lines) => format!("line {}", lines.saturating_add(1)),
+        None => format!("byte {position}"),
     }
 }
