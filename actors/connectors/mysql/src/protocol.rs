@@ -12,7 +12,7 @@ use bytes::Bytes;
 use odeon_connect::{ConnectError, Result, TaskContext};
 use tokio::net::TcpStream;
 
-use crate::connection::{Settings, server_error};
+use crate::connection::{Settings, hex, server_error};
 use crate::reader::{Reader, lossy, malformed};
 pub(crate) use packets::{Chunk, DEFAULT_TIMEOUT, MAX_MESSAGE_BYTES};
 use packets::{Packets, Stream};
@@ -229,9 +229,4 @@ pub(crate) fn text_value<'a>(row: &mut Reader<'a>) -> Result<Option<&'a [u8]>> {
 /// A string as an SQL literal, whatever it contains.
 pub(crate) fn literal(charset: &str, bytes: &[u8]) -> String {
     format!("_{charset} X'{}'", hex(bytes))
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }

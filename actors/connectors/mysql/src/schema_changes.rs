@@ -147,7 +147,7 @@ impl SchemaChanges {
             Literal::Bytes(bytes) if column.kind() == Some(Kind::Bit) => {
                 format!("{:b}", bytes.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte)))
             }
-            Literal::Bytes(bytes) => format!("0x{}", crate::protocol::hex(bytes)),
+            Literal::Bytes(bytes) => format!("0x{}", crate::connection::hex(bytes)),
             Literal::Now => "1970-01-01 00:00:00".to_owned(),
         });
         let labels =

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 use odeon_connect::data::{Bytes, Text};
+pub(crate) use odeon_connect_mysql::connection::hex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -57,13 +58,6 @@ impl Param {
             Self::Null | Self::Int(_) => 0,
         }
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// Quotes a result of MySQL's `CURRENT_USER()`.

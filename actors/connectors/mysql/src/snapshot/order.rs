@@ -2,8 +2,8 @@
 //!
 //! Rows are read along a unique index, in its own directions. The server then never sorts, which fails for large rows.
 
-use crate::connection::quote;
-use crate::protocol::{Client, Failure, TextRow, hex};
+use crate::connection::{hex, quote};
+use crate::protocol::{Client, Failure, TextRow};
 use crate::reader::lossy;
 use crate::table::{Column, Kind, Table, TableName};
 
