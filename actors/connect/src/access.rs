@@ -222,7 +222,7 @@ impl Access {
     /// Also compares inodes, because bind mounts and case-insensitive file systems give a directory several paths.
     fn is_forbidden(&self, real: &Path) -> bool {
         let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
-        // The log directory of any broker on this machine, which a separate worker is not told about.
+        // The log directory of any broker on this machine, which a separate worker does not know.
         let is_log_dir =
             |dir: &Path| dir.join("meta.properties").is_file() && dir.join(".lock").is_file();
         real.ancestors().any(is_log_dir)

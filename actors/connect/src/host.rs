@@ -56,7 +56,7 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
     }
 
     /// Completes when the worker should join its group. A node waits until `control_topic` exists, so that it does
-    /// nothing before the first connector. By default the worker joins at once, and creates the topic.
+    /// nothing before the first connector. By default the worker joins immediately, and creates the topic.
     fn should_join(&self, _control_topic: &str) -> BoxFuture<'static, ()> {
         Box::pin(async {})
     }

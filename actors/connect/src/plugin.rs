@@ -232,7 +232,7 @@ impl Plugin {
         self
     }
 
-    /// Makes a connector's tasks crash whenever `should_crash` returns true. It is asked before and after each call
+    /// Makes a connector's tasks crash whenever `should_crash` returns true. It runs before and after each call
     /// into the connector. `odeon_testing::ConnectorTest` is built on this.
     #[must_use]
     pub fn inject_crashes(

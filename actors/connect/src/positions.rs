@@ -27,7 +27,7 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How a reader finds the end of the topic.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum End {
-    /// It asks the leaders. A deposed leader may report an earlier end.
+    /// It queries the leaders. A deposed leader may report an earlier end.
     Reported,
     /// It writes to each partition, which only the real leader can acknowledge.
     Confirmed,

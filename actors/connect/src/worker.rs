@@ -100,7 +100,7 @@ impl Worker {
         self.shared.registered().await;
     }
 
-    /// Shuts the tasks down cleanly and leaves the group, so that other workers take the tasks over at once.
+    /// Shuts the tasks down cleanly and leaves the group, so that other workers take the tasks over immediately.
     pub async fn stop(&self) {
         if let Some(supervisor) = self.supervisor.slot().get() {
             self.supervisor.stop();

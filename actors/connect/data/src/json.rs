@@ -96,7 +96,7 @@ pub(crate) fn parse<'de, S: DeserializeSeed<'de>>(
 pub(crate) struct Schemaless<'a> {
     pub(crate) source: Option<&'a Text>,
     pub(crate) depth: usize,
-    /// Whether to look at the text of each value, which is slower.
+    /// Whether to check the text of each value, which is slower.
     pub(crate) has_wide_number: bool,
 }
 

@@ -1,6 +1,6 @@
 //! Task placement: a pure function from the state of the control topic to its next records.
 //!
-//! The live worker with the oldest registration is the planner. Two workers may plan at once for a moment. That is
+//! The live worker with the oldest registration is the planner. Two workers may briefly plan concurrently. That is
 //! safe, because the later record wins and a task checks its assignment after it has fenced its predecessor.
 
 use std::collections::{BTreeMap, BTreeSet};

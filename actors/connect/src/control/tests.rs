@@ -9,7 +9,7 @@ use super::*;
 use crate::limits::STOP_TIMEOUT;
 use crate::plugin::{PluginInfo, PluginKind};
 
-/// A control topic with a planner, whose workers obey at once unless they are dead.
+/// A control topic with a planner, whose workers apply their assignments immediately unless they are dead.
 #[derive(Default)]
 struct Group {
     state: State,
@@ -225,7 +225,7 @@ fn a_worker_is_dead_after_five_own_heartbeats_unless_the_topic_was_unavailable()
 }
 
 #[test]
-fn a_restarted_nodes_earlier_worker_is_dead_at_once() {
+fn a_restarted_nodes_earlier_worker_is_dead_immediately() {
     let mut group = Group::default();
     for id in ["old", "new"] {
         group.write(worker(id, &["x"], Location { node: Some(1), ..at("h") }));

@@ -38,7 +38,7 @@ const FIELD_DEFAULT: &str = "io.confluent.connect.avro.field.default";
 const FIXED_SIZE: &str = "connect.fixed.size";
 const PRECISION: &str = "connect.decimal.precision";
 const DEFAULT_PRECISION: i32 = 64;
-/// The parameter of an int64 with one of [`LONG_TIMES`]. It tells an instant from a local timestamp.
+/// The parameter of an int64 with one of [`LONG_TIMES`]. It distinguishes an instant from a local timestamp.
 const LOGICAL_TYPE: &str = "logicalType";
 /// The logical types of `long` that Connect lacks, each with the name of Debezium's type that has its unit.
 const LONG_TIMES: [(&str, &str); 6] = [

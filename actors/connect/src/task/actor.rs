@@ -16,7 +16,7 @@ use odeon_kernel::{Isolated, Stall, StallKind, TaskGuard, locks, watch};
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 
 use super::batch_limit::BatchLimit;
-use super::health::{Health, Verdict};
+use super::health::{Decision, Health};
 use super::run;
 use crate::api::Report;
 use crate::control::{ConnectorRecord, TaskId, TaskState, TaskStatus};
@@ -49,7 +49,7 @@ pub(crate) struct Task {
     progress: Mutex<Progress>,
     /// What the connector reports through its `TaskContext`.
     pub(super) report: Arc<Mutex<Report>>,
-    /// Tells `Membership` that the state has changed.
+    /// Notifies `Membership` that the state has changed.
     notify: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct Progress {
     pub(super) flush_limit: BatchLimit,
     /// Threads of earlier runs that may still be running.
     pub(super) threads: Vec<Isolated>,
-    /// The topics used since `Membership` last asked.
+    /// The topics used since `Membership` last collected them.
     topics: BTreeSet<Arc<str>>,
     /// Counts the task's records as its actor's messages.
     pub(super) messages: MessageCounter,
@@ -221,17 +221,17 @@ impl Actor for ConnectorWorker {
     ) -> Result<(), ActorProcessingErr> {
         let task = &state.task;
         let now = task.worker.clock.monotonic();
-        let verdict = task.update(|health| health.failed(&failure, task.retry_timeout(), now));
+        let decision = task.update(|health| health.failed(&failure, task.retry_timeout(), now));
         let status = task.status();
         let error = status.error.filter(|_| status.state == TaskState::Failed);
-        match (verdict, error) {
+        match (decision, error) {
             // The supervisor logs it.
-            (Verdict::Restart, error) => return Err(error.unwrap_or_default().into()),
-            (Verdict::GiveUp, Some(error)) => {
+            (Decision::Restart, error) => return Err(error.unwrap_or_default().into()),
+            (Decision::GiveUp, Some(error)) => {
                 tracing::error!(task = %task.id, error, "connector task failed and will not restart by itself");
                 return Err(Fatal(error).into());
             }
-            (Verdict::GiveUp, None) => myself.stop(Some(failure.message)),
+            (Decision::GiveUp, None) => myself.stop(Some(failure.message)),
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ const MAX_CRASHES: u32 = 10;
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Decision {
     Restart,
     GiveUp,
 }
@@ -91,7 +91,7 @@ impl Health {
         failure: &Failure,
         retry_timeout: Option<Duration>,
         now: Duration,
-    ) -> Verdict {
+    ) -> Decision {
         let was_stable = self.started.is_some_and(|started| now >= started + STABLE_AFTER);
         if was_stable && self.status.state == TaskState::Running {
             (self.crashes, self.failing_since) = (0, None);
@@ -101,7 +101,7 @@ impl Health {
         let gives_up = match failure.cause {
             Cause::Reassigned => {
                 (self.status.state, self.status.is_retrying) = (TaskState::Starting, false);
-                return Verdict::GiveUp;
+                return Decision::GiveUp;
             }
             Cause::Fatal => true,
             Cause::Infrastructure => false,
@@ -124,7 +124,7 @@ impl Health {
         self.status.state = TaskState::Failed;
         self.status.error = Some(message);
         self.status.is_retrying = !gives_up;
-        if gives_up { Verdict::GiveUp } else { Verdict::Restart }
+        if gives_up { Decision::GiveUp } else { Decision::Restart }
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn fail(health: &mut Health, cause: Cause, timeout: Option<Duration>, at: u64) -> Verdict {
+    fn fail(health: &mut Health, cause: Cause, timeout: Option<Duration>, at: u64) -> Decision {
         health.start(seconds(at));
         health.opened();
         health.failed(&Failure::new(cause, "no"), timeout, seconds(at))
@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn a_restarted_task_stays_failed_until_it_commits_or_is_idle() {
         let mut health = Health::new(7);
-        assert_eq!(fail(&mut health, Cause::Connector, None, 0), Verdict::Restart);
+        assert_eq!(fail(&mut health, Cause::Connector, None, 0), Decision::Restart);
         health.start(seconds(1));
         health.opened();
         assert_eq!(health.status().state, TaskState::Failed);
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(health.failure(), Some("no"));
         health.idle(None);
         assert_eq!(health.failure(), None);
-        assert_eq!(fail(&mut health, Cause::Fatal, None, 1), Verdict::GiveUp);
+        assert_eq!(fail(&mut health, Cause::Fatal, None, 1), Decision::GiveUp);
         assert_eq!(health.failure(), Some("no"));
     }
 
@@ -174,22 +174,22 @@ mod tests {
         let mut health = Health::new(0);
         for round in 0..2 {
             for _ in 0..9 {
-                assert_eq!(fail(&mut health, Cause::Crash, None, 0), Verdict::Restart);
+                assert_eq!(fail(&mut health, Cause::Crash, None, 0), Decision::Restart);
             }
             if round == 0 {
                 health.committed(1, 0, None, 0);
             }
         }
-        assert_eq!(fail(&mut health, Cause::Crash, None, 0), Verdict::GiveUp);
+        assert_eq!(fail(&mut health, Cause::Crash, None, 0), Decision::GiveUp);
         assert!(!health.status().is_retrying);
     }
 
     #[test]
     fn the_retry_timeout_limits_connector_errors_and_not_kafka_errors() {
         let (mut health, timeout) = (Health::new(0), Some(seconds(10)));
-        assert_eq!(fail(&mut health, Cause::Connector, timeout, 5), Verdict::Restart);
-        assert_eq!(fail(&mut health, Cause::Connector, timeout, 14), Verdict::Restart);
-        assert_eq!(fail(&mut health, Cause::Infrastructure, timeout, 20), Verdict::Restart);
-        assert_eq!(fail(&mut health, Cause::Connector, timeout, 21), Verdict::GiveUp);
+        assert_eq!(fail(&mut health, Cause::Connector, timeout, 5), Decision::Restart);
+        assert_eq!(fail(&mut health, Cause::Connector, timeout, 14), Decision::Restart);
+        assert_eq!(fail(&mut health, Cause::Infrastructure, timeout, 20), Decision::Restart);
+        assert_eq!(fail(&mut health, Cause::Connector, timeout, 21), Decision::GiveUp);
     }
 }

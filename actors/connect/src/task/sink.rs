@@ -25,7 +25,7 @@ use crate::plugin::Start;
 
 /// The longest wait for records.
 const POLL_WAIT: Duration = Duration::from_millis(500);
-/// How long a check of the subscription may hold up consuming.
+/// How long a check of the subscription may block consuming.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Dead letters in flight beyond this number are waited for.
 const MAX_PENDING_DEAD_LETTERS: usize = 10_000;
@@ -206,7 +206,7 @@ impl<'a> Sink<'a> {
         Ok(())
     }
 
-    /// Tells the sink what the last poll changed. Returns the partitions that it moved to other offsets.
+    /// Notifies the sink of the last poll's rebalances. Returns the partitions that the sink moved to other offsets.
     async fn apply_rebalances(&mut self) -> Result<Offsets, Failure> {
         let mut moved = Offsets::new();
         while let Ok(change) = self.rebalances.try_recv() {

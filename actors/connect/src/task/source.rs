@@ -128,7 +128,7 @@ struct Source<'a> {
     signals: Arc<Signals<'a>>,
     /// The poll in progress. There is at most one, which bounds the bytes in flight.
     poll: Option<BoxFuture<'static, Result<Encoded, Failure>>>,
-    /// Committed positions that the connector has not been told about.
+    /// Committed positions that the connector has not been notified of.
     committed: Positions,
     known_topics: BTreeSet<Arc<str>>,
 }
@@ -265,7 +265,7 @@ impl Source<'_> {
 async fn enqueue(transaction: &Transaction<'_>, records: Vec<Record>) -> Result<(), ClientError> {
     for record in records {
         transaction.enqueue(record).await?;
-        // A large batch must not hold up the broker's tasks on this runtime.
+        // A large batch must not block the broker's tasks on this runtime.
         tokio::task::coop::consume_budget().await;
     }
     Ok(())

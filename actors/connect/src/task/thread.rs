@@ -24,7 +24,7 @@ const THREAD_EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The same for `close` when a task shuts down cleanly.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What lives on the thread.
+/// The plugins that the thread owns.
 pub(super) struct Plugins<M> {
     pub(super) connector: Mailbox<M>,
     pub(super) pipeline: Pipeline,

@@ -214,7 +214,7 @@ impl Table {
             || self.key_columns().contains(&column)
     }
 
-    /// What tells a row from the others: its primary key if events have all of that, or else all its values.
+    /// What identifies a row: its primary key if events have all of that, or else all its values.
     pub(crate) fn identity(&self, row: &[Value]) -> Vec<String> {
         let key = &self.primary_key;
         let has_key = !key.is_empty() && key.iter().all(|column| self.uses(*column));

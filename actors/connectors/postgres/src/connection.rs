@@ -155,7 +155,7 @@ pub async fn connect(settings: &Settings, task: &TaskContext) -> Result<Client> 
     Ok(client)
 }
 
-/// Tells an error that may pass, such as a lost connection or a deadlock, from one that needs an operator.
+/// Distinguishes a transient error, such as a lost connection or a deadlock, from one that needs an operator.
 pub fn classify(error: &tokio_postgres::Error) -> ConnectError {
     if let Some(error) = error.as_db_error() {
         return server_error(error.code().code(), error.message(), error.hint());

@@ -10,7 +10,7 @@
 //! | Pure decoding | `pgoutput`, `position`, `types`, `values`, `defaults`, `table` |
 //! | Connections for other connectors | [`connection`] |
 //!
-//! The slot is never told of a position that Kafka has not committed. A slot that is ahead of the stored position
+//! The slot never advances to a position that Kafka has not committed. A slot that is ahead of the stored position
 //! therefore proves that changes are missing.
 
 mod ambiguity;

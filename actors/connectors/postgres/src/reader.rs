@@ -62,9 +62,9 @@ pub(crate) struct Reader {
     database: Text,
 }
 
-/// The fields of `source` that describe a change's place in the log.
+/// The fields of `source` that describe where a change is in the log.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Place {
+pub(crate) struct LogLocation {
     pub(crate) time_us: i64,
     pub(crate) xid: i64,
     pub(crate) lsn: Lsn,
@@ -332,10 +332,10 @@ impl Reader {
         CapturedTable::new(&self.emitter, &types, name, columns)
     }
 
-    /// The place of a row that a snapshot reads now.
-    pub(crate) fn snapshot_place(&self) -> Place {
+    /// The location of a row that a snapshot reads now.
+    pub(crate) fn snapshot_location(&self) -> LogLocation {
         let lsn = self.position.commit;
-        Place {
+        LogLocation {
             time_us: self.task.clock().now_ms() * 1_000,
             xid: self.server.next_xid,
             lsn,
@@ -350,7 +350,7 @@ impl Reader {
             return Ok(());
         };
         let names = [id.namespace.into(), id.table.into()];
-        let source = self.source(names, SnapshotMark::Incremental, self.snapshot_place())?;
+        let source = self.source(names, SnapshotMark::Incremental, self.snapshot_location())?;
         let mut reads = rows.into_iter().map(Change::Read);
         reads.try_for_each(|read| self.emitter.emit(&table, read, source.clone(), &mut self.events))
     }
@@ -360,20 +360,20 @@ impl Reader {
         &self,
         [schema, table]: [Text; 2],
         snapshot: SnapshotMark,
-        place: Place,
+        location: LogLocation,
     ) -> Result<Struct> {
         let common = Origin {
-            time_us: place.time_us,
+            time_us: location.time_us,
             snapshot,
             database: self.database.clone(),
-            sequence: Some(place.sequence),
+            sequence: Some(location.sequence),
         };
-        let (origin, origin_lsn) = place.origin.unzip();
+        let (origin, origin_lsn) = location.origin.unzip();
         let own = [
             schema.into(),
             table.into(),
-            Value::Int64(place.xid),
-            Value::Int64(place.lsn.0 as i64),
+            Value::Int64(location.xid),
+            Value::Int64(location.lsn.0 as i64),
             Value::Null,
             origin.into(),
             origin_lsn.map(|lsn| lsn.0 as i64).into(),
@@ -547,7 +547,7 @@ impl Reader {
             Some(confirmed) if !takes_snapshot => confirmed,
             Some(_) => {
                 let name = format!("odeon_snapshot_{:016x}", RandomState::new().hash_one(0));
-                slot::snapshot_beside(session, &name).await?
+                slot::snapshot_for_existing_slot(session, &name).await?
             }
         };
         self.task.set_progress("");

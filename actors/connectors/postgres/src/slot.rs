@@ -175,7 +175,7 @@ pub(crate) async fn create(
 }
 
 /// Gives the session's transaction a snapshot at a known position, when the connector's slot exists already.
-pub(crate) async fn snapshot_beside(session: &mut Session, name: &str) -> Result<Lsn> {
+pub(crate) async fn snapshot_for_existing_slot(session: &mut Session, name: &str) -> Result<Lsn> {
     let lsn = run_create(session, name, "TEMPORARY LOGICAL pgoutput USE_SNAPSHOT").await?;
     remove(session, name).await?;
     Ok(lsn)

@@ -15,7 +15,7 @@ use crate::connection::context;
 use crate::inventory::Entry;
 use crate::layout::Layout;
 use crate::pgoutput::{self, Cell};
-use crate::reader::{BEGIN, Place, Reader};
+use crate::reader::{BEGIN, LogLocation, Reader};
 use crate::scan::{self, Scan, fill_cursor};
 use crate::session::Session;
 use crate::{unpublished, visibility};
@@ -44,7 +44,7 @@ struct Snapshot<'a> {
     marker: SnapshotMarker<Row>,
     /// The tables that are complete once the marker's row has been written.
     finished: Vec<(u32, Entry)>,
-    place: Place,
+    location: LogLocation,
     rows: u64,
     tables: usize,
     estimate: Option<u64>,
@@ -58,7 +58,7 @@ pub(crate) async fn run(reader: &mut Reader, session: &mut Session) -> Result<()
     let mut snapshot = Snapshot {
         marker: SnapshotMarker::new(start.rows > 0),
         finished: Vec::new(),
-        place: reader.snapshot_place(),
+        location: reader.snapshot_location(),
         rows: start.rows,
         tables: 0,
         estimate: None,
@@ -204,7 +204,7 @@ impl Snapshot<'_> {
 
     fn emit(&mut self, row: Row, mark: SnapshotMark) -> Result<()> {
         let reader = &mut *self.reader;
-        let source = reader.source(row.shared.names.clone(), mark, self.place.clone())?;
+        let source = reader.source(row.shared.names.clone(), mark, self.location.clone())?;
         self.rows += 1;
         reader.emitter.emit(&row.events, Change::Read(row.values), source, &mut reader.events)
     }

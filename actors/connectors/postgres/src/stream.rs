@@ -18,7 +18,7 @@ use crate::layout::Layout;
 use crate::monitor::Monitor;
 use crate::pgoutput::{self, Frame, Logical};
 use crate::position::{ChangeId, Lsn};
-use crate::reader::{Place, Reader, sequence};
+use crate::reader::{LogLocation, Reader, sequence};
 use crate::relations::Relations;
 use crate::session::{CATALOG_TIMEOUT, Message, Mode, Notice, Session, silent};
 use crate::slot::{self, Slot};
@@ -38,7 +38,7 @@ struct Stream {
     relations: Relations,
     monitor: Monitor,
     /// The open transaction, and the position of its commit record.
-    transaction: Option<Place>,
+    transaction: Option<LogLocation>,
     commit_lsn: Lsn,
     /// Whether that transaction has inserted or updated a row before the current change.
     has_new_rows: bool,
@@ -149,13 +149,13 @@ impl Stream {
         let status_interval = options.status_interval.min(self.session.timeout / 4);
         let heartbeat_interval = options.common.heartbeat_interval().unwrap_or(Duration::MAX);
         let tick = POSITION_INTERVAL.min(status_interval).min(heartbeat_interval);
-        let mut heard = self.now();
+        let mut last_received = self.now();
         loop {
             // Queries never delay a batch, and a worker that is behind slows the chunks.
             if self.reader.events.batch.is_empty() && !self.reader.events.is_full() {
                 let paused = self.now();
                 self.run_monitor(status_interval).await?;
-                heard += self.now() - paused;
+                last_received += self.now() - paused;
             }
             while !self.reader.events.is_full()
                 && let Some(message) = self.session.buffered()?
@@ -176,7 +176,7 @@ impl Stream {
                 biased;
                 filled = self.session.fill(), if !is_full => {
                     filled?;
-                    heard = self.now();
+                    last_received = self.now();
                 }
                 permit = batches.reserve(), if has_batch => {
                     let mut batch = self.reader.take_batch().await?;
@@ -186,14 +186,14 @@ impl Stream {
                 }
                 Some(lsn) = self.reader.commits.recv() => self.reader.committed = lsn,
                 () = clock.sleep(tick) => {
-                    if !is_full && self.now() - heard > self.session.timeout {
+                    if !is_full && self.now() - last_received > self.session.timeout {
                         return Err(silent(self.session.timeout));
                     }
                 }
             }
             if is_full {
                 // The connector was not listening.
-                heard = self.now();
+                last_received = self.now();
             }
         }
     }
@@ -295,10 +295,15 @@ impl Stream {
                 (self.commit_lsn, self.has_new_rows) = (commit, false);
                 let position = &mut self.reader.position;
                 position.seen = position.seen.max(Lsn(commit.0.saturating_add(1)));
-                self.transaction =
-                    Some(Place { time_us: commit_time_us, xid: xid.into(), ..Place::default() });
+                self.transaction = Some(LogLocation {
+                    time_us: commit_time_us,
+                    xid: xid.into(),
+                    ..LogLocation::default()
+                });
             }
-            Logical::Origin { lsn, name } => self.place()?.origin = Some((name.into(), lsn)),
+            Logical::Origin { lsn, name } => {
+                self.open_transaction()?.origin = Some((name.into(), lsn))
+            }
             Logical::Commit { end } => {
                 self.commit(end)?;
                 self.advance_monitor().await?;
@@ -309,9 +314,9 @@ impl Stream {
             }
             Logical::Row { relation, kind, rest } => {
                 let id = self.next_change(lsn)?;
-                if self.is_wanted(id) {
+                if self.must_decode(id) {
                     self.resolve(relation, id).await?;
-                    self.check(
+                    self.check_route(
                         relation,
                         id,
                         if kind == b'D' { Effect::Removal } else { Effect::Write },
@@ -325,7 +330,7 @@ impl Stream {
                 let id = self.next_change(lsn)?;
                 for relation in &truncated {
                     self.resolve(*relation, id).await?;
-                    self.check(*relation, id, Effect::Removal)?;
+                    self.check_route(*relation, id, Effect::Removal)?;
                 }
                 for relation in
                     Box::pin(truncation::emptied(&mut self.reader, &truncated, id.xid)).await?
@@ -352,7 +357,7 @@ impl Stream {
         Ok(())
     }
 
-    fn check(&mut self, relation: u32, id: ChangeId, effect: Effect) -> Result<()> {
+    fn check_route(&mut self, relation: u32, id: ChangeId, effect: Effect) -> Result<()> {
         if self.is_written(id) {
             return Ok(());
         }
@@ -427,20 +432,20 @@ impl Stream {
                 .iter()
                 .any(|column| before.get(*column) != after.get(*column))
         {
-            self.check(relation, id, Effect::Removal)?;
+            self.check_route(relation, id, Effect::Removal)?;
         }
         self.emit(relation, change, id)
     }
 
-    fn place(&mut self) -> Result<&mut Place> {
+    fn open_transaction(&mut self) -> Result<&mut LogLocation> {
         let outside = || ConnectError::retriable("PostgreSQL sent a change outside a transaction");
         self.transaction.as_mut().ok_or_else(outside)
     }
 
     fn next_change(&mut self, lsn: Lsn) -> Result<ChangeId> {
-        let id = ChangeId::after(self.last_change, self.place()?.xid as u32, lsn);
+        let id = ChangeId::after(self.last_change, self.open_transaction()?.xid as u32, lsn);
         self.last_change = Some(id);
-        let time_us = self.place()?.time_us;
+        let time_us = self.open_transaction()?.time_us;
         if let Some(witness) = &mut self.reader.position.witness {
             (witness.since, witness.transaction) = (self.commit_lsn.0, Some((id.xid, time_us)));
         }
@@ -452,7 +457,7 @@ impl Stream {
     }
 
     /// A change that was written before is decoded again only if the transaction's events are counted.
-    fn is_wanted(&self, id: ChangeId) -> bool {
+    fn must_decode(&self, id: ChangeId) -> bool {
         !self.is_written(id) || self.reader.options.transaction_topic.is_some()
     }
 
@@ -463,10 +468,10 @@ impl Stream {
     }
 
     fn emit(&mut self, relation: u32, change: Change, id: ChangeId) -> Result<()> {
-        let place = Place {
+        let location = LogLocation {
             lsn: id.lsn,
             sequence: sequence(self.last_commit, id.lsn),
-            ..self.place()?.clone()
+            ..self.open_transaction()?.clone()
         };
         let (is_written, reader) = (self.is_written(id), &mut self.reader);
         let Some(table) = self.relations.captured(relation) else {
@@ -485,19 +490,19 @@ impl Stream {
             reader.write_rows(rows)?;
         }
         if reader.options.transaction_topic.is_some() {
-            reader.emitter.in_transaction(format!("{}:{}", id.xid, id.lsn.0), place.time_us);
+            reader.emitter.in_transaction(format!("{}:{}", id.xid, id.lsn.0), location.time_us);
         }
         let source = reader.source(
             [table.schema.clone(), table.name.clone()],
             SnapshotMark::False,
-            place,
+            location,
         )?;
         let events = if is_written { &mut Events::default() } else { &mut reader.events };
         reader.emitter.emit_partial(&table.events, change, &unavailable, source, events)
     }
 
     fn commit(&mut self, end: Lsn) -> Result<()> {
-        let xid = self.place()?.xid;
+        let xid = self.open_transaction()?.xid;
         let reader = &mut self.reader;
         if reader.options.transaction_topic.is_some() {
             reader.emitter.end_transaction(&format!("{xid}:{}", end.0), &mut reader.events)?;

@@ -26,7 +26,7 @@ pub(crate) struct Extent {
     pub(crate) first: i64,
     pub(crate) last: i64,
     pub(crate) records: usize,
-    /// A checksum of the first record, which tells it from a record of another topic with the same offset.
+    /// A checksum of the first record, which distinguishes it from a record of another topic with the same offset.
     pub(crate) checksum: u32,
     /// The same of the last record, for a log that has lost its end. Older objects have none.
     pub(crate) last_checksum: Option<u32>,

@@ -1,4 +1,4 @@
-//! Tells a replayed record from a lost update, when offsets are versions. It does no I/O.
+//! Distinguishes a replayed record from a lost update, when offsets are versions. It does no I/O.
 //!
 //! The server skips a record whose document has a higher version. That loses nothing only if the partition has a later
 //! record of the document, with that version as its offset. The skipped record stays uncommitted until that one is

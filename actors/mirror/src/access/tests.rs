@@ -48,7 +48,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn the_target_keeps_its_own_rules_and_follows_all_that_lock_nobody_out(
+    fn the_target_keeps_its_own_rules_and_copies_all_that_lock_no_user_out(
         history in prop::collection::vec(any_source(), 1..6),
     ) {
         let own = [vital(), vec![allow("local", Read, "orders")]].concat();

@@ -26,7 +26,7 @@ mod pace;
 #[cfg(test)]
 mod tests;
 
-/// The room that a request needs for one partition, besides its batches.
+/// The bytes that a request needs for one partition, besides its batches.
 const PARTITION_OVERHEAD: usize = 1024;
 /// The size of a fetch response's entry for one partition, besides its batches.
 const ENTRY_BYTES: usize = 64;

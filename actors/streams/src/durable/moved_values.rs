@@ -42,7 +42,7 @@ pub(super) struct Exchange<'a> {
     pub(super) has_effects: bool,
 }
 
-/// How well a value can be told from the others in its collection, without its unknown fields.
+/// How well a value can be distinguished from the others in its collection, without its unknown fields.
 #[derive(Clone, Copy, PartialEq)]
 enum Identity {
     Distinct,

@@ -1,4 +1,4 @@
-//! Tells a value that a handler has edited from one that it may have replaced.
+//! Distinguishes a value that a handler has edited from one that it may have replaced.
 
 use rmpv::Value;
 use serde_json::Value as Json;

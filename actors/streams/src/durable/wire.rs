@@ -143,7 +143,7 @@ pub(super) fn with_mark(task: &TaskState, name: &'static str) -> Vec<RecordHeade
     [task.headers(), &[RecordHeader::new(name, "")]].concat()
 }
 
-/// Encodes a command, unless no release could decode it, as with `NaN`. It would be held for ever.
+/// Encodes a command, unless no release could decode it, as with `NaN`. It would be held indefinitely.
 pub(super) fn encode_command<C: Serialize + DeserializeOwned>(
     command: &C,
 ) -> Result<Vec<u8>, BoxError> {

@@ -81,7 +81,7 @@ impl Engine {
         time
     }
 
-    /// Raises the operators' time. No record may be on its way to them, in a cache or in a call.
+    /// Raises the operators' time. No record may be in flight to them, in a cache or in a call.
     pub(super) fn apply_watermarks(&mut self, stores: &dyn Stores) -> Result<(), Error> {
         let (time, mut has_advanced) = (self.take_watermarks(), false);
         let task = &mut Task::new(&mut self.state, stores);

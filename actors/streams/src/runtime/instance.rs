@@ -51,7 +51,7 @@ pub(super) struct Assignment {
     pub(super) is_stopping: bool,
 }
 
-/// What a task tells the member and the application.
+/// What a task reports to the member and the application.
 #[derive(Debug, Clone, Default)]
 pub(super) struct TaskReport {
     pub(super) status: TaskStatus,

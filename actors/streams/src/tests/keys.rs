@@ -12,7 +12,7 @@ type Compound = Windowed<(String, (i64, bool))>;
 
 proptest! {
     #[test]
-    fn compound_keys_survive_and_damaged_ones_never_panic(
+    fn compound_keys_round_trip_and_corrupt_ones_never_panic(
         key: (String, (i64, bool)), start: i64, end: i64, at: prop::sample::Index, byte: u8, cut: bool,
     ) {
         let key = Windowed { key, start, end };

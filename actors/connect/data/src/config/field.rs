@@ -26,7 +26,7 @@ pub(super) enum Shape {
 }
 
 impl FieldKey {
-    /// Returns the field's value, if it is set. `accepts` tells whether the field's `Deserialize` takes a value: one
+    /// Returns the field's value, if it is set. `accepts` returns whether the field's `Deserialize` takes a value: one
     /// that parses a duration or a map itself gets the text.
     pub(super) fn read(
         &self,

@@ -26,7 +26,7 @@ pub(in crate::connectors) struct Header {
 /// `is_full` says that no larger chunk will be offered.
 ///
 /// # Errors
-/// The delimiter is ambiguous, or the header cannot be told from the other rows.
+/// The delimiter is ambiguous, or the header cannot be distinguished from the other rows.
 pub(in crate::connectors) fn find_header(
     name: &str,
     options: &Options,

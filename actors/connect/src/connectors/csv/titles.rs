@@ -1,4 +1,4 @@
-//! Tells the header of a CSV file from the titles above it and from the data below it.
+//! Distinguishes the header of a CSV file from the titles above it and from the data below it.
 //!
 //! Skipping a row of data loses it, so rows are skipped only if the file shows that its table starts below them.
 

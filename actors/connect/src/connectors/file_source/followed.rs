@@ -35,7 +35,7 @@ pub(super) struct Followed {
     pub(super) origin: PathBuf,
     pub(super) path: PathBuf,
     pub(super) stamp: Stamp,
-    /// Tells the positions of one origin apart. A file has none until some of it has been read.
+    /// Distinguishes the positions of one origin. A file has none until some of it has been read.
     pub(super) generation: Option<u64>,
     pub(super) cursor: Cursor,
     /// The fingerprint of the bytes before the cursor.

@@ -31,7 +31,7 @@ pub(super) struct Stamp {
     /// Zero in a stored position, because device numbers change when a machine restarts.
     pub(super) device: u64,
     pub(super) inode: u64,
-    /// Tells a reused inode from the old file, on file systems that record it.
+    /// Distinguishes a reused inode from the old file, on file systems that record it.
     pub(super) created: Option<i64>,
     pub(super) length: u64,
     pub(super) modified: i64,

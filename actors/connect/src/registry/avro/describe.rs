@@ -19,7 +19,7 @@ pub(super) fn schema(mapping: AvroMapping, schema: &Schema) -> Result<Json, Erro
 
 struct Describer<'a> {
     mapping: AvroMapping,
-    /// The different types that have asked for each name.
+    /// The different types that have requested each name.
     defined: HashMap<String, Vec<&'a Schema>>,
 }
 

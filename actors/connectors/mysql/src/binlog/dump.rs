@@ -17,7 +17,7 @@ use crate::protocol::{Chunk, Client, Failure, MAX_MESSAGE_BYTES};
 use crate::reader::{Reader, malformed};
 
 const CHECKSUM_BYTES: usize = 4;
-/// What is kept of an event that is too large: enough to tell its table or the start of its statement.
+/// What is kept of an event that is too large: enough to identify its table or the start of its statement.
 const KEPT_BYTES: usize = 64 << 10;
 const UNPACK_BYTES: usize = 128 << 10;
 /// The server sends a heartbeat after this much silence.

@@ -7,7 +7,7 @@ use crate::connection::server_error;
 
 /// The largest message that is kept in memory. A row change is one message, with the old and the new row as text.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 32 << 20;
-/// What is kept of a larger message: enough to tell its table.
+/// What is kept of a larger message: enough to identify its table.
 const HEAD_BYTES: usize = 64;
 const READ_BYTES: usize = 128 << 10;
 /// The tag and the length.

@@ -83,7 +83,7 @@ fn records(log: &Log) -> Vec<i64> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, rng_seed: RngSeed::Fixed(35), ..ProptestConfig::default() })]
 
-    /// Three tasks run at once, and each of them may commit, also an offset older than the last commit.
+    /// Three tasks run concurrently, and each of them may commit, also an offset older than the last commit.
     #[test]
     fn every_record_is_in_one_object_despite_crashes_zombies_and_other_boundaries(
         log in prop::collection::vec(prop::option::weighted(0.8, 0..4_u8), 0..60),

@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn updates_and_deletes_are_told_from_numbers_that_are_used_again() {
+    fn updates_and_deletes_are_distinguished_from_reused_numbers() {
         let old = history("x", [1; 4], [8; 4]);
         for (what, now, expected) in [
             ("a restart", history("y", [1; 4], [8; 4]), false),

@@ -1,4 +1,4 @@
-//! What members and their leader tell each other, as user data of the consumer protocol.
+//! The messages between members and their leader, as user data of the consumer protocol.
 //!
 //! Both messages are MessagePack maps. A later version may add fields, which this one ignores.
 

@@ -135,7 +135,7 @@ fn other_actors_get_the_next_slots_behind_a_backlog_also_after_a_restart() {
 }
 
 #[test]
-fn a_call_that_ends_its_host_does_so_ever_less_often_and_the_calls_beside_it_succeed() {
+fn a_call_that_crashes_its_host_backs_off_and_concurrent_calls_succeed() {
     let mut driver = Driver::new(notes().partitions(1).topology().unwrap());
     for (actor, argument) in [("a", "poison"), ("a", "f"), ("b", "f"), ("c", "f")] {
         ask(&mut driver, actor, &[Fetch(argument.into())]).unwrap();

@@ -76,7 +76,7 @@ fn the_last_hundred_callers_of_an_id_and_all_later_ones_get_the_first_reply() {
 }
 
 #[test]
-fn a_command_that_fails_neither_waits_nor_answers() {
+fn a_command_that_fails_neither_waits_nor_replies() {
     let driver = &mut desks().1;
     assert_eq!(visit(driver, 0, Some(b"0"), &[Wait, Decline]), [r#"0:0={"rejected":"no"}"#]);
     visit(driver, 1, Some(b"1"), &[Wait]);
@@ -104,7 +104,7 @@ fn a_handle_works_in_its_own_command_and_in_a_timer_but_not_in_another_actor() {
 }
 
 #[test]
-fn an_id_is_retained_from_its_reply_and_an_old_handle_does_not_answer_its_next_use() {
+fn an_id_is_retained_from_its_reply_and_an_old_handle_does_not_reply_to_its_next_use() {
     let (desks, mut driver) = desks();
     let wait = |driver: &mut Driver, days: u32| {
         driver.advance_wall_clock(days * DAY).unwrap();
