@@ -29,7 +29,8 @@ pub(crate) use hand_over::grown_sources;
 
 /// How long the source must stay unchanged.
 const IDLE: Duration = Duration::from_secs(5);
-/// The part of [`IDLE`] that passes before anything is sealed.
+/// The part of [`IDLE`] that passes before anything is sealed. A seal interrupts the copier, so a source that is
+/// still busy should be found first.
 const IDLE_BEFORE_SEALING: Duration = Duration::from_secs(1);
 const GROWS: (&str, &str) = ("still grows at the source", "stop its producers there");
 
@@ -175,6 +176,7 @@ pub async fn promote(
     let started = mirror.clock().monotonic();
     match Box::pin(promoter.seal_and_copy(&mut first, missing)).await {
         Ok(mut result) if result.obstacles.is_empty() => {
+            // A failure here unseals nothing, because applications may already write to the promoted topics.
             finish(target, &first.topics, groups, &first.at_source.ends).await?;
             result.sealed = Some(mirror.clock().monotonic().saturating_sub(started));
             Ok(result)
@@ -226,6 +228,7 @@ impl Promoter<'_> {
         let source_ends = first.at_source.ends.clone();
         Box::pin(self.copy_up_to(first, &source_ends)).await?;
         if first.is_clear() {
+            // Only after the records: an application that resumed from a position without its output would skip work.
             self.write_groups(first, true).await;
         }
         if !first.is_clear() {
@@ -234,9 +237,11 @@ impl Promoter<'_> {
         let mut starts = first.at_source.starts.clone();
         for (one, start) in &mut starts {
             if first.own_retention.contains(&*one.topic) {
+                // A log start only rises, so this leaves it unchanged.
                 *start = 0;
             }
         }
+        // Each leader confirms the seal and syncs its copy, so a running copier cannot change these ends any more.
         let ends = target.append(log_start_appends(&first.topics, &starts, Sealed)).await?;
 
         let (mut last, missing) = Box::pin(self.survey_again(first)).await?;

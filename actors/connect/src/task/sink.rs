@@ -1,4 +1,6 @@
 //! The Kafka side of a sink task: it consumes as a static group member, and commits only what the sink has flushed.
+//!
+//! A task's successor joins with the same instance id, after which the broker rejects the old task's commits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -161,6 +163,7 @@ impl<'a> Sink<'a> {
         };
         let mut records = polled.transpose()?.unwrap_or_default();
         let moved = self.apply_rebalances().await?;
+        // These records were fetched before the seek. The sink's own offset replaces the group's at the next flush.
         records.retain(|record| !moved.contains_key(&record.partition));
         self.delivered.extend(moved);
         let is_idle = records.is_empty();
@@ -195,6 +198,7 @@ impl<'a> Sink<'a> {
             if !revoked.is_empty() {
                 self.connector.revoked(revoked).await?;
             }
+            // A static member that only rejoined would keep its old assignment.
             let (admin, member) = (self.client.admin(), run.task.id.to_string());
             run.kafka(
                 "leave the group",
@@ -219,6 +223,7 @@ impl<'a> Sink<'a> {
                     }
                     moved.append(&mut starts);
                 }
+                // It is too late to commit. The next owner receives whatever the last flush left uncommitted.
                 Rebalance::Revoked(partitions) | Rebalance::Lost(partitions) => {
                     for partition in &partitions {
                         self.delivered.remove(partition);
@@ -232,6 +237,7 @@ impl<'a> Sink<'a> {
         Ok(moved)
     }
 
+    /// Delivers the records of one poll, which are all from one partition.
     async fn deliver(&mut self, records: Vec<ConsumedRecord>) -> Result<(), Failure> {
         let Some(partition) = records.first().map(|record| record.partition.clone()) else {
             return Ok(());
@@ -349,6 +355,8 @@ impl<'a> Sink<'a> {
         if is_planted(Bug::CommitUnflushed) {
             safe.clone_from(&self.delivered);
         }
+        // The sink may have rejected records during the flush. The commit passes them, so a crash would lose them
+        // unless their dead letters are stored first.
         self.skip(Vec::new()).await?;
         self.await_dead_letters().await?;
         // A sink cannot commit what it has not received.
@@ -365,6 +373,7 @@ impl<'a> Sink<'a> {
         if !current.is_empty() {
             run.kafka("commit offsets", self.consumer.commit_at(current)).await?;
         }
+        // This includes a deleted topic's offsets, which would otherwise be flushed again at every interval.
         self.committed.append(&mut safe);
         let (records, skipped) =
             (std::mem::take(&mut self.records), std::mem::take(&mut self.errors.skipped));

@@ -288,12 +288,16 @@ impl Stream {
     async fn logical(&mut self, lsn: Lsn, data: Bytes, oversized: Option<usize>) -> Result<()> {
         match pgoutput::logical(data)? {
             Logical::Begin { xid, commit, commit_time_us } => {
+                // A commit is in the log before queries see it. A chunk that missed this transaction would overwrite
+                // its events with older rows.
                 self.monitor.unconfirmed.push(xid);
                 if !self.reader.inventory.needs_review {
+                    // The transaction may have created a table, whose changes are missed until it is published.
                     self.monitor.check_early();
                 }
                 (self.commit_lsn, self.has_new_rows) = (commit, false);
                 let position = &mut self.reader.position;
+                // A batch may end inside the transaction, and the topics then depend on its commit record.
                 position.seen = position.seen.max(Lsn(commit.0.saturating_add(1)));
                 self.transaction = Some(LogLocation {
                     time_us: commit_time_us,
@@ -310,6 +314,7 @@ impl Stream {
             }
             Logical::Relation(relation) => self.relations.announce(relation),
             Logical::Type { oid, schema, name } => {
+                // The server names a domain's base type, and sends an empty schema for `pg_catalog`.
                 self.reader.base_types.extend(schema.is_empty().then_some((oid, name)))
             }
             Logical::Row { relation, kind, rest } => {
@@ -323,6 +328,7 @@ impl Stream {
                     )?;
                     self.row(relation, id, oversized.map_or(Ok((kind, rest)), Err)).await?;
                 }
+                // A row that an earlier task wrote counts too: it may have the key that a later change deletes.
                 self.has_new_rows |= kind != b'D';
                 self.advance(id);
             }
@@ -357,6 +363,7 @@ impl Stream {
         Ok(())
     }
 
+    /// Reports a change whose table could not be resolved, or whose topic or key later DDL has made ambiguous.
     fn check_route(&mut self, relation: u32, id: ChangeId, effect: Effect) -> Result<()> {
         if self.is_written(id) {
             return Ok(());
@@ -371,6 +378,7 @@ impl Stream {
         id: ChangeId,
         message: Result<(u8, Bytes), usize>,
     ) -> Result<()> {
+        // A written change is decoded only to be counted. Its repairs and signals were stored with its position.
         let (is_new, reader) = (!self.is_written(id), &mut self.reader);
         let Some(table) = self.relations.captured(relation) else {
             return Ok(());
@@ -410,6 +418,7 @@ impl Stream {
                 reason,
             )?;
         }
+        // A sink that lacks the row cannot fill in the missing values, so it must know whether a snapshot follows.
         if let Some(unavailable) = &mut table.unavailable {
             let name = TableId::new(&table.schema, &table.name);
             let is_missing =
@@ -425,6 +434,7 @@ impl Stream {
             reader.keep_session(session);
             reader.incremental.apply_row(&signal, &layout.names());
         }
+        // The update was checked as a write, but a new key also removes the old one.
         if let Change::Update { before: Some(before), after } = &change
             && table
                 .events
@@ -446,12 +456,14 @@ impl Stream {
         let id = ChangeId::after(self.last_change, self.open_transaction()?.xid as u32, lsn);
         self.last_change = Some(id);
         let time_us = self.open_transaction()?.time_us;
+        // Not at `Begin`, because the witness is the last transaction that has changes.
         if let Some(witness) = &mut self.reader.position.witness {
             (witness.since, witness.transaction) = (self.commit_lsn.0, Some((id.xid, time_us)));
         }
         Ok(id)
     }
 
+    /// Whether an earlier task has committed the change. The server resends an interrupted transaction from its start.
     fn is_written(&self, id: ChangeId) -> bool {
         self.written.is_some_and(|written| written.covers(id))
     }
@@ -485,6 +497,7 @@ impl Stream {
         if reader.incremental.held().is_some_and(is_held) && !self.monitor.chunk_view.sees(id.xid) {
             let rows = match table.has_key_in_log() {
                 true => reader.incremental.supersede(&table.events, &change),
+                // Any of the held rows could be the changed one.
                 false => reader.incremental.release(),
             };
             reader.write_rows(rows)?;
@@ -497,6 +510,7 @@ impl Stream {
             SnapshotMark::False,
             location,
         )?;
+        // The emitter must count a written change, so that later events keep their numbers in the transaction.
         let events = if is_written { &mut Events::default() } else { &mut reader.events };
         reader.emitter.emit_partial(&table.events, change, &unavailable, source, events)
     }

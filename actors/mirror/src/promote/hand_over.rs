@@ -92,6 +92,7 @@ pub(crate) async fn finish(
     let changes = topics.iter().map(|topic| (topic.name.clone(), promotion(topic, ends)));
     let (schemas, others): (Vec<_>, Vec<_>) = changes.partition(|(name, _)| name == SCHEMAS);
     alter(&target.endpoint, TOPIC, &others).await?;
+    // After an interruption, no topic may remain a copy without its schemas: see `left_without_schemas`.
     alter(&target.endpoint, TOPIC, &schemas).await
 }
 

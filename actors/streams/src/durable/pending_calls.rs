@@ -63,6 +63,7 @@ pub(crate) struct PendingCalls {
     /// When the task started, until it has handled the commands and timers that were waiting then.
     pub(super) catching_up_since: Option<i64>,
     /// The sequence numbers of the calls of which no host, in any copy of the cluster, has made an attempt.
+    /// Only these are cancelled as `Rejected`. The set is not stored, because a restored copy of it could be outdated.
     pub(super) unattempted: BTreeSet<u64>,
     /// One for each service.
     pub(super) queues: Vec<CallQueue>,
@@ -109,6 +110,7 @@ impl Actors {
         command: &Command,
         task: &mut TaskState,
     ) {
+        // `next_sequence` saves this count too.
         task.actors.counts.calls += 1;
         let row = (task.now, self.next_sequence(task));
         if !command.may_be_replayed() {
@@ -127,6 +129,7 @@ impl Actors {
         let (name, id) = self.read(rows::split_call_key(key), task)?;
         let progress = match task.get(self.timers.0, &rows::progress_key(key))? {
             Some(progress) => self.read(rows::decode(&progress), task)?,
+            // The progress has no row until it first changes, and 0.1.2 wrote none.
             None => CallProgress::initial(&row, id),
         };
         Ok(Some(StoredCall {
@@ -180,6 +183,7 @@ impl Actors {
             self.save_progress(&call, task);
         }
         if let Some(service) = call.service {
+            // It never starts here, but its actor's cancellations search the queue.
             task.actors.calls.queues[service].push(call.id, NEVER);
         }
     }
@@ -195,6 +199,7 @@ impl Actors {
         let first_timer = task.first_due[self.timers.0];
         let calls = &mut task.actors.calls;
         if !calls.has_unread_commands {
+            // Only the timers that were due at the start count, or a busy task might never catch up.
             calls.catching_up_since.take_if(|since| first_timer > now.min(*since));
         }
         for service in 0..task.actors.calls.queues.len() {
@@ -232,6 +237,7 @@ impl Actors {
             return self.end_call(service, &call, Err(CallError::OutcomeUnknown(error)), task);
         }
         task.actors.calls.unattempted.remove(&call.sequence());
+        // If the next owner finds this flag, it counts the attempt as interrupted.
         call.progress.is_running = true;
         self.save_progress(&call, task);
         task.actors.calls.queues[service].start(call.id, call.row.argument.len());
@@ -258,6 +264,7 @@ impl Actors {
 
     /// Stores the outcomes of the attempts that have ended.
     pub(super) fn end_attempts(&self, task: &mut Task<'_>) -> Flow {
+        // Inherited attempts get their slots during recovery. Before that, they would be taken for cancelled ones.
         if task.actors.calls.recovery.is_some() || task.actors.calls.queues.is_empty() {
             return Ok(());
         }
@@ -303,6 +310,7 @@ impl Actors {
         let failures = call.progress.failures.saturating_add(1);
         let delay = retry_delay(&**error).unwrap_or_else(|| policy.backoff.delay(failures));
         call.progress = CallProgress {
+            // `start_call` ends an overdue call, so a longer delay would postpone that result.
             due: (task.now + millis(delay).max(1)).min(self.deadline(service, &call)),
             failures,
             last_error: brief(error),
@@ -338,6 +346,7 @@ impl Actors {
                 self.send(&row.idempotency_key, &row.actor.0, &command, task)
             };
             send(result).or_else(|error| {
+                // The actor still needs a result, and the call may have taken effect.
                 send(Err(CallError::OutcomeUnknown(format!("its result is unusable: {error}"))))
             })
         });
