@@ -272,9 +272,9 @@ impl State {
         let (mirror, progress) = (self.handle.mirror.clone(), self.handle.progress.clone());
         let done = |event| Some(Message::Done(event));
         match effect {
-            Effect::Locate(attempt, wanted) => {
+            Effect::Locate(attempt, unlocated) => {
                 self.spawn(async move {
-                    done(Event::Located(attempt, locate::locate(&mirror, &wanted).await))
+                    done(Event::Located(attempt, locate::locate(&mirror, &unlocated).await))
                 });
             }
             Effect::Fetch(broker, request) => {

@@ -260,7 +260,7 @@ impl Rounds {
             let mut found = mismatches(&noted.source, &copies, is_noted);
             found.retain(|(_, mismatch)| *mismatch != Mismatch::MorePartitions);
             if let Some((topic, mismatch)) = found.first() {
-                if !mismatch.may_pass() || waited > COPY_TIMEOUT {
+                if !mismatch.is_transient() || waited > COPY_TIMEOUT {
                     return Err(Abandoned(mismatch.problem(topic)));
                 }
                 self.progress.hold_round(Some(mismatch.problem(topic)));

@@ -317,7 +317,7 @@ impl Promoter<'_> {
         let mirror = self.mirror;
         let mut found = Box::pin(Comparison::read(mirror, &self.groups, self.part, true)).await?;
         for (topic, mismatch) in &found.mismatches {
-            let add = if mismatch.may_pass() { Findings::add } else { Findings::block };
+            let add = if mismatch.is_transient() { Findings::add } else { Findings::block };
             add(&mut found.findings, &format!("topic:{topic}"), mismatch.problem(topic));
         }
         let (partitions, ends) = (found.partitions(), &found.at_source.ends);
@@ -399,7 +399,7 @@ impl Promoter<'_> {
             found
                 .groups
                 .iter()
-                .filter(|copy| copy.owner != Owner::Nobody)
+                .filter(|copy| copy.owner != Owner::Unclaimed)
                 .map(|copy| seal(&copy.source.id)),
         );
         validate(&target.endpoint, GROUP, &groups).await?;

@@ -142,12 +142,12 @@ impl Status {
         for report in &self.copiers {
             let is_covered = covers(report);
             unattended.retain(|topic| !is_covered(topic));
-            let is_news = |name: &String| config.selects_topic(name) && !stopped.contains(name);
+            let is_relevant = |name: &String| config.selects_topic(name) && !stopped.contains(name);
             problems.extend(
                 report
                     .problems
                     .iter()
-                    .filter(|one| one.topic.as_ref().is_none_or(is_news))
+                    .filter(|one| one.topic.as_ref().is_none_or(is_relevant))
                     .cloned(),
             );
             let round_age_ms =
@@ -211,7 +211,7 @@ impl Status {
         }
         // Members that moved now would start without positions. A first copy holds all groups back, and shows as lag.
         if self.copiers.iter().all(|report| report.first_copy_count == 0) {
-            for copy in found.groups.iter().filter(|copy| copy.owner == Owner::Nobody) {
+            for copy in found.groups.iter().filter(|copy| copy.owner == Owner::Unclaimed) {
                 let id = &copy.source.id;
                 let cause = format!("group '{id}' has no copy yet");
                 let remedy =

@@ -14,7 +14,7 @@ use odeon_model::mirror::{self, MirrorProblem};
 use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
 
 use self::pace::{Pace, RateLimit};
-use super::locate::{Location, Wanted};
+use super::locate::{Location, Unlocated};
 use super::partition::{Cause, Chunk, Partition, Phase, Response};
 use super::{Assignments, Now, Schemas};
 use crate::endpoint::{Fetch, Fetched, PerPartition};
@@ -57,7 +57,7 @@ pub(super) enum Event {
 #[derive(Debug)]
 pub(super) enum Effect {
     /// The number identifies the attempt.
-    Locate(u64, Wanted),
+    Locate(u64, Unlocated),
     /// Once a broker's connection has closed, a fetch must fail before another connection is used.
     Fetch(NodeId, Fetch),
     Append(NodeId, Vec<Append>),
@@ -390,18 +390,18 @@ impl Flow {
             let mut due: Vec<_> = due.collect();
             // Those that have waited longest come first, so that failing partitions cannot keep the others out.
             due.sort_by_key(|(until, ..)| *until);
-            let mut wanted = Wanted::new();
+            let mut unlocated = Unlocated::new();
             for (_, key, partition) in due.into_iter().take(PARTITIONS_PER_SEARCH) {
                 partition.phase = Phase::Locating;
                 partition.attempt = attempt;
-                wanted.insert(key.clone(), Arc::clone(&partition.topic));
+                unlocated.insert(key.clone(), Arc::clone(&partition.topic));
             }
-            if wanted.is_empty() {
+            if unlocated.is_empty() {
                 return;
             }
             self.attempts = attempt;
             self.locating += 1;
-            self.effects.push(Effect::Locate(attempt, wanted));
+            self.effects.push(Effect::Locate(attempt, unlocated));
         }
     }
 

@@ -14,7 +14,7 @@ use crate::Mirror;
 use crate::endpoint::{EARLIEST, LATEST, Leader, Metadata, PerPartition, complete, rejection};
 use crate::target::Append;
 
-pub(super) type Wanted = BTreeMap<TopicPartition, Arc<Assignment>>;
+pub(super) type Unlocated = BTreeMap<TopicPartition, Arc<Assignment>>;
 
 /// Both ends of a partition's mirror.
 #[derive(Debug, Clone, Default)]
@@ -62,10 +62,10 @@ impl Search {
 }
 
 /// Returns one result for each partition.
-pub(super) async fn locate(mirror: &Mirror, wanted: &Wanted) -> PerPartition<Location> {
+pub(super) async fn locate(mirror: &Mirror, unlocated: &Unlocated) -> PerPartition<Location> {
     let mut search = Search::default();
-    search.found.extend(wanted.keys().map(|one| (one.clone(), Location::default())));
-    let outcome = read_both(mirror, wanted, &mut search).await;
+    search.found.extend(unlocated.keys().map(|one| (one.clone(), Location::default())));
+    let outcome = read_both(mirror, unlocated, &mut search).await;
     let Search { found, mut failed } = search;
     failed
         .extend(found.into_iter().map(|(one, location)| (one, outcome.clone().map(|()| location))));
@@ -74,19 +74,19 @@ pub(super) async fn locate(mirror: &Mirror, wanted: &Wanted) -> PerPartition<Loc
 
 async fn read_both(
     mirror: &Mirror,
-    wanted: &Wanted,
+    unlocated: &Unlocated,
     search: &mut Search,
 ) -> Result<(), ClientError> {
-    let metadata = mirror.source.metadata(names(wanted)).await?;
-    let leaders = leaders(&metadata, wanted, |topic| topic.source.topic_id);
+    let metadata = mirror.source.metadata(names(unlocated)).await?;
+    let leaders = leaders(&metadata, unlocated, |topic| topic.source.topic_id);
     search.update(leaders, |location, leader| location.source = leader);
     // The copy's end is read first: another copier may extend it, but never beyond the source's later end.
-    read_copies(mirror, wanted, search).await?;
+    read_copies(mirror, unlocated, search).await?;
     read_sources(mirror, search).await?;
     // Compaction may have removed the copy's last batch from the source.
     let mut ranges = BTreeMap::new();
     for (one, at) in &search.found {
-        if wanted[one].is_rewritten && at.tail.is_some() && at.end <= at.source_end {
+        if unlocated[one].is_rewritten && at.tail.is_some() && at.end <= at.source_end {
             ranges.insert(one.clone(), at.source_start..at.end);
         }
     }
@@ -97,12 +97,12 @@ async fn read_both(
 
 async fn read_copies(
     mirror: &Mirror,
-    wanted: &Wanted,
+    unlocated: &Unlocated,
     search: &mut Search,
 ) -> Result<(), ClientError> {
     let target = &mirror.target.endpoint;
     let mut probes = Vec::new();
-    for (partition, topic) in wanted.iter().filter(|(one, _)| search.found.contains_key(*one)) {
+    for (partition, topic) in unlocated.iter().filter(|(one, _)| search.found.contains_key(*one)) {
         probes.push(Append {
             partition: partition.clone(),
             tag: MirrorAppend::probe(topic.state, topic.source.clone()),
@@ -110,12 +110,12 @@ async fn read_copies(
         });
     }
     search.update(mirror.target.append_once(&probes).await?, |location, end| location.end = end);
-    let reader = Reader::new(mirror, target, names(wanted)).await?;
-    let leaders = leaders(&reader.metadata, wanted, |topic| topic.copy_id);
+    let reader = Reader::new(mirror, target, names(unlocated)).await?;
+    let leaders = leaders(&reader.metadata, unlocated, |topic| topic.copy_id);
     search.update(leaders, |location, leader| location.target = leader.broker);
     let filled = search.found.iter().filter(|(_, at)| at.end > 0);
     let last_offsets = filled.map(|(one, at)| (one.clone(), at.end - 1)).collect();
-    let hashed_to = |one: &TopicPartition| wanted[one].is_rewritten.then_some(Offset::MAX);
+    let hashed_to = |one: &TopicPartition| unlocated[one].is_rewritten.then_some(Offset::MAX);
     let tails = reader.read(&last_offsets, &hashed_to).await;
     search.update(tails, |location, tail| {
         location.tail = tail.filter(|tail| tail.header.base_offset < location.end);
@@ -154,17 +154,17 @@ async fn read_sources(mirror: &Mirror, search: &mut Search) -> Result<(), Client
     Ok(())
 }
 
-fn names(wanted: &Wanted) -> Vec<&str> {
-    wanted.keys().map(|partition| &*partition.topic).collect()
+fn names(unlocated: &Unlocated) -> Vec<&str> {
+    unlocated.keys().map(|partition| &*partition.topic).collect()
 }
 
 /// Returns the leaders, or an error for a topic that has been recreated.
 fn leaders(
     metadata: &Metadata,
-    wanted: &Wanted,
+    unlocated: &Unlocated,
     id: fn(&Assignment) -> TopicId,
 ) -> PerPartition<Leader> {
-    let leaders = wanted.iter().map(|(partition, topic)| {
+    let leaders = unlocated.iter().map(|(partition, topic)| {
         let leader = metadata.leader(partition).and_then(|leader| {
             let what = || format!("topic '{}'", partition.topic);
             let is_same = leader.topic_id == id(topic);

@@ -35,7 +35,7 @@ impl Bounds {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
     /// The mirror may claim it.
-    Nobody,
+    Unclaimed,
     /// The mirror, under this state.
     Mirror(MirrorState),
     /// Applications, since the mirror promoted it.
@@ -75,7 +75,7 @@ impl Existing {
             }
             (_, Some(listed)) if listed.has_members => Owner::Other("has members at the target"),
             (_, Some(_)) if !take_over => Owner::Other("already exists at the target"),
-            _ => Owner::Nobody,
+            _ => Owner::Unclaimed,
         }
     }
 }
@@ -103,7 +103,7 @@ impl GroupCopy {
         Self {
             source,
             existing,
-            owner: Owner::Nobody,
+            owner: Owner::Unclaimed,
             changed: Positions::new(),
             problem: None,
             settings,
@@ -135,7 +135,7 @@ impl GroupCopy {
         match self.owner {
             Owner::Mirror(_) => true,
             Owner::Applications => false,
-            Owner::Nobody | Owner::Other(_) => !wanted.is_empty() || self.source.error.is_some(),
+            Owner::Unclaimed | Owner::Other(_) => !wanted.is_empty() || self.source.error.is_some(),
         }
     }
 
@@ -173,7 +173,7 @@ impl GroupCopy {
     /// Whether the mirror owns the group, or may claim it.
     pub(crate) fn is_ours(&self) -> bool {
         matches!(self.owner, Owner::Mirror(_))
-            || self.owner == Owner::Nobody && self.source.error.is_none()
+            || self.owner == Owner::Unclaimed && self.source.error.is_none()
     }
 
     pub(crate) fn setting_changes(&self) -> Option<(String, Changes)> {
@@ -246,13 +246,13 @@ mod tests {
                 owner => Some(owner),
             })
         };
-        let nobody = Some(Owner::Nobody);
-        assert_eq!(owners(existing("", "", None)), [nobody, nobody]);
-        assert_eq!(owners(existing("", "", Some(false))), [None, nobody]);
+        let unclaimed = Some(Owner::Unclaimed);
+        assert_eq!(owners(existing("", "", None)), [unclaimed, unclaimed]);
+        assert_eq!(owners(existing("", "", Some(false))), [None, unclaimed]);
         assert_eq!(owners(existing("", "", Some(true))), [None, None]);
         assert_eq!(owners(existing("copying", "b", None)), [None, None]);
         assert_eq!(owners(existing("promoted", "a", None)), [None, None]);
-        assert_eq!(owners(existing("promoted", "b", Some(false))), [None, nobody]);
+        assert_eq!(owners(existing("promoted", "b", Some(false))), [None, unclaimed]);
         assert_eq!(
             owners(existing("sealed", "a", None)),
             [Some(Owner::Mirror(MirrorState::Sealed)); 2]

@@ -128,7 +128,7 @@ impl Groups {
         let claims = Vec::from_iter(
             copies
                 .iter()
-                .filter(|copy| copy.owner == Owner::Nobody)
+                .filter(|copy| copy.owner == Owner::Unclaimed)
                 .map(|copy| (copy.source.id.clone(), changes.clone())),
         );
         alter(&self.mirror.target.endpoint, GROUP, &claims).await

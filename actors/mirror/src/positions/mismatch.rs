@@ -43,7 +43,7 @@ impl Mismatch {
     }
 
     /// Whether a running copier usually ends it within a minute.
-    pub(crate) fn may_pass(self) -> bool {
+    pub(crate) fn is_transient(self) -> bool {
         matches!(self, Self::NoCopy | Self::FewerPartitions)
     }
 

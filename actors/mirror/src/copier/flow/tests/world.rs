@@ -175,8 +175,8 @@ impl World {
 
     fn perform(&mut self, effect: Effect) -> Option<Event> {
         match effect {
-            Effect::Locate(attempt, wanted) => {
-                let found = wanted
+            Effect::Locate(attempt, unlocated) => {
+                let found = unlocated
                     .iter()
                     .map(|(key, topic)| (key.clone(), self.lossy(Ok(self.locate(key, topic)))));
                 return Some(Event::Located(attempt, found.collect()));
