@@ -25,17 +25,14 @@ pub(crate) fn throttle_time(response: &dyn Any) -> Duration {
         ExpireDelegationTokenResponse DescribeDelegationTokenResponse DeleteGroupsResponse ElectLeadersResponse
         IncrementalAlterConfigsResponse AlterPartitionReassignmentsResponse ListPartitionReassignmentsResponse
         OffsetDeleteResponse DescribeClientQuotasResponse AlterClientQuotasResponse
-        DescribeUserScramCredentialsResponse AlterUserScramCredentialsResponse AlterPartitionResponse
-        UpdateFeaturesResponse FetchSnapshotResponse DescribeClusterResponse DescribeProducersResponse
-        BrokerRegistrationResponse BrokerHeartbeatResponse UnregisterBrokerResponse DescribeTransactionsResponse
-        ListTransactionsResponse AllocateProducerIdsResponse ConsumerGroupHeartbeatResponse
-        ConsumerGroupDescribeResponse ControllerRegistrationResponse GetTelemetrySubscriptionsResponse
-        PushTelemetryResponse AssignReplicasToDirsResponse ListConfigResourcesResponse
+        DescribeUserScramCredentialsResponse AlterUserScramCredentialsResponse UpdateFeaturesResponse
+        DescribeClusterResponse DescribeProducersResponse UnregisterBrokerResponse DescribeTransactionsResponse
+        ListTransactionsResponse ConsumerGroupHeartbeatResponse ConsumerGroupDescribeResponse
+        GetTelemetrySubscriptionsResponse PushTelemetryResponse ListConfigResourcesResponse
         DescribeTopicPartitionsResponse ShareGroupHeartbeatResponse ShareGroupDescribeResponse ShareFetchResponse
-        ShareAcknowledgeResponse AddRaftVoterResponse RemoveRaftVoterResponse UpdateRaftVoterResponse
-        StreamsGroupHeartbeatResponse StreamsGroupDescribeResponse DescribeShareGroupOffsetsResponse
-        AlterShareGroupOffsetsResponse DeleteShareGroupOffsetsResponse StreamsGroupTopologyDescriptionUpdateResponse
-        UnregisterControllerResponse
+        ShareAcknowledgeResponse AddRaftVoterResponse RemoveRaftVoterResponse StreamsGroupHeartbeatResponse
+        StreamsGroupDescribeResponse DescribeShareGroupOffsetsResponse AlterShareGroupOffsetsResponse
+        DeleteShareGroupOffsetsResponse
     }
     Duration::ZERO
 }

@@ -176,6 +176,7 @@ impl Session for Connection {
             ($(($key:ident, $request:ident, $response:ident),)*) => {
                 match request.api {
                     $(ApiKey::$key => Box::new(request.body.downcast_ref::<$request>().unwrap().clone()) as Body,)*
+                    api => unreachable!("{api} has no request type"),
                 }
             };
         }

@@ -1436,44 +1436,14 @@ impl Request for messages::AlterUserScramCredentialsRequest {
     type Response = messages::AlterUserScramCredentialsResponse;
 }
 
-impl Request for messages::VoteRequest {
-    const KEY: ApiKey = ApiKey::Vote;
-    type Response = messages::VoteResponse;
-}
-
-impl Request for messages::BeginQuorumEpochRequest {
-    const KEY: ApiKey = ApiKey::BeginQuorumEpoch;
-    type Response = messages::BeginQuorumEpochResponse;
-}
-
-impl Request for messages::EndQuorumEpochRequest {
-    const KEY: ApiKey = ApiKey::EndQuorumEpoch;
-    type Response = messages::EndQuorumEpochResponse;
-}
-
 impl Request for messages::DescribeQuorumRequest {
     const KEY: ApiKey = ApiKey::DescribeQuorum;
     type Response = messages::DescribeQuorumResponse;
 }
 
-impl Request for messages::AlterPartitionRequest {
-    const KEY: ApiKey = ApiKey::AlterPartition;
-    type Response = messages::AlterPartitionResponse;
-}
-
 impl Request for messages::UpdateFeaturesRequest {
     const KEY: ApiKey = ApiKey::UpdateFeatures;
     type Response = messages::UpdateFeaturesResponse;
-}
-
-impl Request for messages::EnvelopeRequest {
-    const KEY: ApiKey = ApiKey::Envelope;
-    type Response = messages::EnvelopeResponse;
-}
-
-impl Request for messages::FetchSnapshotRequest {
-    const KEY: ApiKey = ApiKey::FetchSnapshot;
-    type Response = messages::FetchSnapshotResponse;
 }
 
 impl Request for messages::DescribeClusterRequest {
@@ -1484,16 +1454,6 @@ impl Request for messages::DescribeClusterRequest {
 impl Request for messages::DescribeProducersRequest {
     const KEY: ApiKey = ApiKey::DescribeProducers;
     type Response = messages::DescribeProducersResponse;
-}
-
-impl Request for messages::BrokerRegistrationRequest {
-    const KEY: ApiKey = ApiKey::BrokerRegistration;
-    type Response = messages::BrokerRegistrationResponse;
-}
-
-impl Request for messages::BrokerHeartbeatRequest {
-    const KEY: ApiKey = ApiKey::BrokerHeartbeat;
-    type Response = messages::BrokerHeartbeatResponse;
 }
 
 impl Request for messages::UnregisterBrokerRequest {
@@ -1511,11 +1471,6 @@ impl Request for messages::ListTransactionsRequest {
     type Response = messages::ListTransactionsResponse;
 }
 
-impl Request for messages::AllocateProducerIdsRequest {
-    const KEY: ApiKey = ApiKey::AllocateProducerIds;
-    type Response = messages::AllocateProducerIdsResponse;
-}
-
 impl Request for messages::ConsumerGroupHeartbeatRequest {
     const KEY: ApiKey = ApiKey::ConsumerGroupHeartbeat;
     type Response = messages::ConsumerGroupHeartbeatResponse;
@@ -1526,11 +1481,6 @@ impl Request for messages::ConsumerGroupDescribeRequest {
     type Response = messages::ConsumerGroupDescribeResponse;
 }
 
-impl Request for messages::ControllerRegistrationRequest {
-    const KEY: ApiKey = ApiKey::ControllerRegistration;
-    type Response = messages::ControllerRegistrationResponse;
-}
-
 impl Request for messages::GetTelemetrySubscriptionsRequest {
     const KEY: ApiKey = ApiKey::GetTelemetrySubscriptions;
     type Response = messages::GetTelemetrySubscriptionsResponse;
@@ -1539,11 +1489,6 @@ impl Request for messages::GetTelemetrySubscriptionsRequest {
 impl Request for messages::PushTelemetryRequest {
     const KEY: ApiKey = ApiKey::PushTelemetry;
     type Response = messages::PushTelemetryResponse;
-}
-
-impl Request for messages::AssignReplicasToDirsRequest {
-    const KEY: ApiKey = ApiKey::AssignReplicasToDirs;
-    type Response = messages::AssignReplicasToDirsResponse;
 }
 
 impl Request for messages::ListConfigResourcesRequest {
@@ -1586,36 +1531,6 @@ impl Request for messages::RemoveRaftVoterRequest {
     type Response = messages::RemoveRaftVoterResponse;
 }
 
-impl Request for messages::UpdateRaftVoterRequest {
-    const KEY: ApiKey = ApiKey::UpdateRaftVoter;
-    type Response = messages::UpdateRaftVoterResponse;
-}
-
-impl Request for messages::InitializeShareGroupStateRequest {
-    const KEY: ApiKey = ApiKey::InitializeShareGroupState;
-    type Response = messages::InitializeShareGroupStateResponse;
-}
-
-impl Request for messages::ReadShareGroupStateRequest {
-    const KEY: ApiKey = ApiKey::ReadShareGroupState;
-    type Response = messages::ReadShareGroupStateResponse;
-}
-
-impl Request for messages::WriteShareGroupStateRequest {
-    const KEY: ApiKey = ApiKey::WriteShareGroupState;
-    type Response = messages::WriteShareGroupStateResponse;
-}
-
-impl Request for messages::DeleteShareGroupStateRequest {
-    const KEY: ApiKey = ApiKey::DeleteShareGroupState;
-    type Response = messages::DeleteShareGroupStateResponse;
-}
-
-impl Request for messages::ReadShareGroupStateSummaryRequest {
-    const KEY: ApiKey = ApiKey::ReadShareGroupStateSummary;
-    type Response = messages::ReadShareGroupStateSummaryResponse;
-}
-
 impl Request for messages::StreamsGroupHeartbeatRequest {
     const KEY: ApiKey = ApiKey::StreamsGroupHeartbeat;
     type Response = messages::StreamsGroupHeartbeatResponse;
@@ -1641,17 +1556,7 @@ impl Request for messages::DeleteShareGroupOffsetsRequest {
     type Response = messages::DeleteShareGroupOffsetsResponse;
 }
 
-impl Request for messages::StreamsGroupTopologyDescriptionUpdateRequest {
-    const KEY: ApiKey = ApiKey::StreamsGroupTopologyDescriptionUpdate;
-    type Response = messages::StreamsGroupTopologyDescriptionUpdateResponse;
-}
-
-impl Request for messages::UnregisterControllerRequest {
-    const KEY: ApiKey = ApiKey::UnregisterController;
-    type Response = messages::UnregisterControllerResponse;
-}
-
-/// Calls a macro with every API: `callback! { (Produce, ProduceRequest, ProduceResponse), .. }`.
+/// Calls a macro with every served API: `callback! { (Produce, ProduceRequest, ProduceResponse), .. }`.
 ///
 /// The structs are named bare: import `odeon_protocol::messages::*` where the callback uses them.
 #[macro_export]
@@ -1706,28 +1611,17 @@ $callback! {
 (AlterClientQuotas, AlterClientQuotasRequest, AlterClientQuotasResponse),
 (DescribeUserScramCredentials, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse),
 (AlterUserScramCredentials, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse),
-(Vote, VoteRequest, VoteResponse),
-(BeginQuorumEpoch, BeginQuorumEpochRequest, BeginQuorumEpochResponse),
-(EndQuorumEpoch, EndQuorumEpochRequest, EndQuorumEpochResponse),
 (DescribeQuorum, DescribeQuorumRequest, DescribeQuorumResponse),
-(AlterPartition, AlterPartitionRequest, AlterPartitionResponse),
 (UpdateFeatures, UpdateFeaturesRequest, UpdateFeaturesResponse),
-(Envelope, EnvelopeRequest, EnvelopeResponse),
-(FetchSnapshot, FetchSnapshotRequest, FetchSnapshotResponse),
 (DescribeCluster, DescribeClusterRequest, DescribeClusterResponse),
 (DescribeProducers, DescribeProducersRequest, DescribeProducersResponse),
-(BrokerRegistration, BrokerRegistrationRequest, BrokerRegistrationResponse),
-(BrokerHeartbeat, BrokerHeartbeatRequest, BrokerHeartbeatResponse),
 (UnregisterBroker, UnregisterBrokerRequest, UnregisterBrokerResponse),
 (DescribeTransactions, DescribeTransactionsRequest, DescribeTransactionsResponse),
 (ListTransactions, ListTransactionsRequest, ListTransactionsResponse),
-(AllocateProducerIds, AllocateProducerIdsRequest, AllocateProducerIdsResponse),
 (ConsumerGroupHeartbeat, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse),
 (ConsumerGroupDescribe, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse),
-(ControllerRegistration, ControllerRegistrationRequest, ControllerRegistrationResponse),
 (GetTelemetrySubscriptions, GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse),
 (PushTelemetry, PushTelemetryRequest, PushTelemetryResponse),
-(AssignReplicasToDirs, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse),
 (ListConfigResources, ListConfigResourcesRequest, ListConfigResourcesResponse),
 (DescribeTopicPartitions, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse),
 (ShareGroupHeartbeat, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse),
@@ -1736,19 +1630,11 @@ $callback! {
 (ShareAcknowledge, ShareAcknowledgeRequest, ShareAcknowledgeResponse),
 (AddRaftVoter, AddRaftVoterRequest, AddRaftVoterResponse),
 (RemoveRaftVoter, RemoveRaftVoterRequest, RemoveRaftVoterResponse),
-(UpdateRaftVoter, UpdateRaftVoterRequest, UpdateRaftVoterResponse),
-(InitializeShareGroupState, InitializeShareGroupStateRequest, InitializeShareGroupStateResponse),
-(ReadShareGroupState, ReadShareGroupStateRequest, ReadShareGroupStateResponse),
-(WriteShareGroupState, WriteShareGroupStateRequest, WriteShareGroupStateResponse),
-(DeleteShareGroupState, DeleteShareGroupStateRequest, DeleteShareGroupStateResponse),
-(ReadShareGroupStateSummary, ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse),
 (StreamsGroupHeartbeat, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse),
 (StreamsGroupDescribe, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse),
 (DescribeShareGroupOffsets, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse),
 (AlterShareGroupOffsets, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse),
 (DeleteShareGroupOffsets, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse),
-(StreamsGroupTopologyDescriptionUpdate, StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse),
-(UnregisterController, UnregisterControllerRequest, UnregisterControllerResponse),
 }
 };
 }

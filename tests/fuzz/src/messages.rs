@@ -29,12 +29,14 @@ macro_rules! dispatch {
         fn request(key: ApiKey, version: i16, body: Bytes) {
             match key {
                 $(ApiKey::$key => check::<$request>(body, version),)*
+                _ => {}
             }
         }
 
         fn response(key: ApiKey, version: i16, body: Bytes) {
             match key {
                 $(ApiKey::$key => check::<$response>(body, version),)*
+                _ => {}
             }
         }
     };

@@ -6,6 +6,35 @@ use super::emit::HEAD;
 use super::spec::{MessageSpec, Versions};
 use crate::sh::Result;
 
+/// The APIs that Odeon neither serves nor calls. They get an `ApiKey`, but no structs.
+const UNSERVED: [&str; 19] = [
+    "AllocateProducerIds",
+    "AlterPartition",
+    "AssignReplicasToDirs",
+    "BeginQuorumEpoch",
+    "BrokerHeartbeat",
+    "BrokerRegistration",
+    "ControllerRegistration",
+    "DeleteShareGroupState",
+    "EndQuorumEpoch",
+    "Envelope",
+    "FetchSnapshot",
+    "InitializeShareGroupState",
+    "ReadShareGroupState",
+    "ReadShareGroupStateSummary",
+    "StreamsGroupTopologyDescriptionUpdate",
+    "UnregisterController",
+    "UpdateRaftVoter",
+    "Vote",
+    "WriteShareGroupState",
+];
+
+/// Whether a schema is the request or the response of an unserved API.
+pub(super) fn is_unserved(spec: &MessageSpec) -> bool {
+    let api = spec.name.strip_suffix("Request").or_else(|| spec.name.strip_suffix("Response"));
+    api.is_some_and(|api| UNSERVED.contains(&api))
+}
+
 /// `api_key.rs`, from the requests in order of key.
 pub(super) fn file(requests: &[&MessageSpec]) -> Result<String> {
     let mut out = format!("{HEAD}\n//! Kafka's APIs, their versions and their headers.\n\n");
@@ -33,7 +62,8 @@ pub(super) fn file(requests: &[&MessageSpec]) -> Result<String> {
     }
     out.push_str("];\n\n");
     out.push_str(METHODS);
-    for spec in requests {
+    let served: Vec<_> = requests.iter().copied().filter(|spec| !is_unserved(spec)).collect();
+    for spec in &served {
         let name = api_name(spec);
         let _ = writeln!(
             out,
@@ -41,7 +71,7 @@ pub(super) fn file(requests: &[&MessageSpec]) -> Result<String> {
              type Response = messages::{name}Response;\n}}\n"
         );
     }
-    emit_macro(&mut out, requests);
+    emit_macro(&mut out, &served);
     Ok(out)
 }
 
@@ -141,7 +171,7 @@ impl fmt::Display for ApiKey {
 
 fn emit_macro(out: &mut String, requests: &[&MessageSpec]) {
     out.push_str(
-        "/// Calls a macro with every API: `callback! { (Produce, ProduceRequest, \
+        "/// Calls a macro with every served API: `callback! { (Produce, ProduceRequest, \
          ProduceResponse), .. }`.\n///\n/// The structs are named bare: import \
          `odeon_protocol::messages::*` where the callback uses them.\n",
     );

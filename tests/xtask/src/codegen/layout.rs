@@ -47,8 +47,7 @@ const UNUSED_RECORDS: [&str; 11] = [
     "VotersRecord",
 ];
 
-/// Whether a schema needs no code. Every API gets code, even if no node serves it, because `odeon_client::raw` can send
-/// any request to Kafka.
+/// Whether a schema needs no code.
 pub(super) fn is_unused(spec: &MessageSpec) -> bool {
     UNUSED_RECORDS.contains(&spec.name.as_str()) || spec.name.starts_with("Remote")
 }
@@ -69,7 +68,7 @@ pub(super) fn generate(specs: &[MessageSpec], files: &mut BTreeMap<PathBuf, Stri
     let mut groups: BTreeMap<&str, Vec<(&MessageSpec, Message)>> = BTreeMap::new();
     let mut messages = Vec::new();
     let mut rows = String::new();
-    for spec in specs {
+    for spec in specs.iter().filter(|spec| !api::is_unserved(spec)) {
         let message = Message::resolve(spec)?;
         match (spec.kind.as_str(), group_of(spec)) {
             ("request" | "response" | "header", _) => messages.push((spec, message)),
