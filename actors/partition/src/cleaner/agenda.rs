@@ -45,7 +45,7 @@ impl Agenda {
             match dirt {
                 Some(dirt) if dirt.is_due => due.push((partition, dirt)),
                 Some(Dirt { look_again_ms: Some(at_ms), .. }) => {
-                    drop(self.next_checks.insert(partition, at_ms))
+                    self.next_checks.insert(partition, at_ms);
                 }
                 _ => drop(self.next_checks.remove(&partition)),
             }
