@@ -122,6 +122,8 @@ impl<E: Entry> IndexFile<E> {
             false => self.slot.get()?,
         };
         let mut state = write(&self.state);
+        // A sync job may have flushed concurrently.
+        let stored = state.stored.unwrap_or(stored);
         let mut bytes = Vec::with_capacity(state.pending.len() * E::SIZE);
         for entry in &state.pending {
             entry.encode(&mut bytes);
