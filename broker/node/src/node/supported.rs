@@ -12,7 +12,7 @@ pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Resul
     let refuse = |text: String| Err(NodeError::Unsupported(text));
     if config.properties.get("config.providers").is_some_and(|list| !list.trim().is_empty()) {
         return refuse(
-            "config.providers: the references are not resolved; use odeon::resolve_config".into(),
+            "config.providers: the references are not resolved; use resolve_config".into(),
         );
     }
     let quorum = &config.quorum;
