@@ -4,7 +4,7 @@
   security: librdkafka's settings for TLS and SASL, if the cluster needs them
   rate      records a second, of all producers
   torn      whether to count batches that a kill hit in flight
-  defaults  whether producers have default settings; only the last is then idempotent
+  defaults  whether producers have default settings besides the batch size; only the last is then idempotent
   groups    the number of consumer groups; see group.py
 
 Idempotent acks=all producers write numbered records to every partition, while a consumer and the
@@ -128,22 +128,23 @@ class Load:
             self.faults.extend(stuck(states[-1]) if states else [])
 
     def settings(self, me, states):
-        watched = {"statistics.interval.ms": 5000, "stats_cb": states.append}
+        common = {"statistics.interval.ms": 5000, "stats_cb": states.append}
         if DEBUG:
-            watched["debug"] = DEBUG
+            common["debug"] = DEBUG
         elif not SHAPE["torn"]:
-            watched["log_level"] = 0
+            common["log_level"] = 0
+        # A batch that accumulates without a leader must still fit into the topic's tiny segments.
+        common["batch.size"] = 40000
         if SHAPE["defaults"]:
-            return {**CONNECTION, "enable.idempotence": me in self.exact, **watched}
+            return {**CONNECTION, "enable.idempotence": me in self.exact, **common}
         return {
             **FAST,
             "enable.idempotence": True,
             "acks": "all",
             "linger.ms": 2,
-            "batch.size": 40000,  # a batch that accumulates without a leader still fits into a segment
             "message.timeout.ms": 300000,
             **({"debug": "msg"} if SHAPE["torn"] else {}),
-            **watched,
+            **common,
         }
 
     def logger_option(self, me):
