@@ -29,7 +29,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         cargo.arg("--ignored");
         // Releases after 0.1.0 have queues from the start.
         if !sh::output(Command::new(&binary).arg("--version"))?.starts_with(b"odeon 0.1.0") {
-            cargo.args(["--skip", "queues_are_enabled"]);
+            cargo.arg("--skip=queues_are_enabled");
         }
         sh::run_tests(cargo.env("ODEON_RELEASED_BINARY", binary))?;
     }
