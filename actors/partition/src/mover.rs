@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_kernel::{Blocking, SharedClock, Stall, StallKind, Stalls, TaskGuard, Waiter, spawn};
+use odeon_kernel::{Blocking, SharedClock, Stall, StallKind, Stalls, TaskGuard, Waiter};
 use odeon_log::{LogManager, Move, MoveStep};
 use odeon_model::TopicPartition;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -64,6 +64,8 @@ pub struct MoverState {
     arguments: MoverArguments,
     summaries: Summaries,
     failing: BTreeMap<TopicPartition, Stall>,
+    /// The timer of the next step.
+    next_step: Option<TaskGuard<()>>,
     _watching: TaskGuard<()>,
 }
 
@@ -90,6 +92,7 @@ impl Actor for Mover {
             summaries: Summaries::new(arguments.clock.clone()),
             arguments,
             failing: BTreeMap::new(),
+            next_step: None,
             _watching: watching,
         })
     }
@@ -100,6 +103,8 @@ impl Actor for Mover {
         MoverMsg::Step: MoverMsg,
         state: &mut MoverState,
     ) -> Result<(), ActorProcessingErr> {
+        // A new move also triggers a step, which replaces the scheduled one.
+        state.next_step = None;
         if let Some(delay) = state.step().await {
             state.schedule_step(&myself, delay);
         }
@@ -151,15 +156,15 @@ impl MoverState {
         delay
     }
 
-    fn schedule_step(&self, myself: &ActorRef<MoverMsg>, delay: Duration) {
+    fn schedule_step(&mut self, myself: &ActorRef<MoverMsg>, delay: Duration) {
         if delay.is_zero() {
             let _ = myself.cast(MoverMsg::Step);
             return;
         }
         let (sleep, myself) = (self.arguments.clock.sleep(delay), myself.clone());
-        spawn(async move {
+        self.next_step = Some(TaskGuard::spawn(async move {
             sleep.await;
             let _ = myself.cast(MoverMsg::Step);
-        });
+        }));
     }
 }
