@@ -74,8 +74,8 @@ pub(crate) struct Arguments {
     /// Leave Odeon's page-cache mode out of the service load
     #[arg(long, conflicts_with = "peak")]
     no_page_cache: bool,
-    /// How long Kafka runs under each row of the service load before that row is measured
-    #[arg(long, value_name = "SECONDS", default_value_t = 180)]
+    /// The limit of Kafka's warm-up for each row of the service load; it ends earlier when the JIT compiler is idle
+    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     warm_up: u16,
     /// Instead, compare odeon-client, librdkafka and the Java client on one Odeon node
     #[arg(long, conflicts_with_all = ["ops", "curves", "idle", "soak", "list"])]

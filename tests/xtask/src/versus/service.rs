@@ -27,7 +27,9 @@ pub(super) use run::{await_compilers, program};
 pub(super) const ROUNDS: usize = 3;
 pub(super) const SECONDS: f64 = 8.0;
 /// The longest run of Kafka's warm-up. At full speed, three minutes in one topic would take tens of gigabytes.
-const WARM_UP_RUN_SECONDS: f64 = 30.0;
+const WARM_UP_RUN_SECONDS: f64 = 20.0;
+/// The warm-up ends after a run in which the JIT compiler took less than this share of Kafka's CPU time.
+const WARM_COMPILER_SHARE: f64 = 0.04;
 /// What a run takes besides its measured time: the group forms, the load warms up, and the disk is synced.
 const OVERHEAD_SECONDS: f64 = 2.5;
 
@@ -41,7 +43,7 @@ pub(super) struct Service<'a> {
     pub(super) has_page_cache: bool,
     /// Whether clients and nodes connect with TLS.
     pub(super) has_tls: bool,
-    /// How long Kafka runs under a row's load before the row is measured.
+    /// The longest time that Kafka runs under a row's load before the row is measured.
     pub(super) warm_up_seconds: f64,
     /// Where the data goes.
     pub(super) home: &'a Path,
@@ -101,7 +103,7 @@ impl Service<'_> {
     fn minutes(&self, rows: &[Row]) -> f64 {
         let runs = self.rounds as f64 * (self.seconds + OVERHEAD_SECONDS);
         let seconds = |system| match system {
-            System::Kafka => runs + 1.1 * self.warm_up_seconds + 10.0,
+            System::Kafka => runs + 1.1 * self.warm_up_seconds.min(180.0) + 10.0,
             _ => runs,
         };
         rows.iter().flat_map(|row| self.systems(row)).map(seconds).sum::<f64>() / 60.0
@@ -144,10 +146,7 @@ impl Service<'_> {
             let topic = format!("service-{system:?}").to_lowercase();
             let load = self.create(&topic, row, system, cluster)?;
             if system == System::Kafka {
-                let runs = (self.warm_up_seconds / WARM_UP_RUN_SECONDS).ceil();
-                for _ in 0..runs as usize {
-                    self.run_alone(system, &load, self.warm_up_seconds / runs)?;
-                }
+                self.warm_up(&load)?;
             }
             loads.push((system, load, Vec::new()));
         }
@@ -176,6 +175,20 @@ impl Service<'_> {
             samples.push((system, taken));
         }
         Ok(Measured { row: *row, samples })
+    }
+
+    /// Loads Kafka until its JIT compiler is nearly idle. A new cluster takes much longer than one that ran other rows.
+    fn warm_up(&self, load: &Load<'_>) -> Result<()> {
+        let runs = (self.warm_up_seconds / WARM_UP_RUN_SECONDS).ceil();
+        for _ in 0..runs as usize {
+            let sample = self.run_alone(System::Kafka, load, self.warm_up_seconds / runs)?;
+            let share = sample.watched_cores / sample.broker_cores;
+            eprintln!("warm-up: Kafka's compiler took {:.1}% of its CPU time", 100.0 * share);
+            if share < WARM_COMPILER_SHARE {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Measures once. A run at full speed writes gigabytes, so the topic is then created again.
