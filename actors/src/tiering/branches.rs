@@ -25,13 +25,13 @@ impl RemotePartition {
         own: &Manifest,
         log_end: Offset,
     ) -> Result<(), TieringError> {
-        let mut sequence = self.branch_names().await?.last().map_or(0, |last| last.sequence);
-        let existing = self.branches().await?;
+        let (mut sequence, mut last) = (0, None);
+        // Every branch is read, so that a corrupt one stops the take-over before its commit.
+        for name in self.branch_names().await? {
+            (sequence, last) = (name.sequence, Some(self.branch(name).await?));
+        }
         let next = Manifest { number: replaced.number + 1, ..own.clone() };
-        if existing
-            .last()
-            .is_some_and(|last| last.number == next.number && last.segments == next.segments)
-        {
+        if last.is_some_and(|last| last.number == next.number && last.segments == next.segments) {
             return Ok(());
         }
         let end = log_end.max(replaced.next_offset());
