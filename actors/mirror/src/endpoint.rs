@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -33,6 +34,8 @@ pub(crate) struct Endpoint {
     connections: Connections,
     /// A quota or a slow store blocks these, and must not delay the others.
     fetch_connections: Connections,
+    /// Whether the warning about an unknown `socket.request.max.bytes` has been logged.
+    pub(crate) has_assumed_request_limit: Arc<AtomicBool>,
 }
 
 /// Where a partition's requests go.
@@ -95,6 +98,7 @@ impl Endpoint {
             id: id.ok_or_else(missing)?,
             connections: Connections::new(&client),
             fetch_connections: Connections::new(&client),
+            has_assumed_request_limit: Arc::default(),
             client,
         })
     }

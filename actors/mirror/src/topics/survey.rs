@@ -1,6 +1,7 @@
 //! Reads the topics and their settings from both clusters.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::{join_all, try_join};
 use odeon_client::ClientError;
@@ -59,7 +60,7 @@ async fn sides(
 }
 
 /// The lowest `socket.request.max.bytes` of the brokers that report theirs. If a broker with a lower one does not, it
-/// closes the connection, which the report shows.
+/// closes the connection, which the report shows. If none does, the default is assumed, with one warning.
 pub(super) async fn max_request_bytes(target: &Endpoint) -> usize {
     let mut calls = Vec::new();
     for broker in target.client.cluster().brokers.keys().copied() {
@@ -77,5 +78,13 @@ pub(super) async fn max_request_bytes(target: &Endpoint) -> usize {
     let results = join_all(calls).await.into_iter().flatten().flat_map(|response| response.results);
     let limits =
         results.flat_map(|result| result.configs).filter_map(|config| config.value?.parse().ok());
-    limits.min().unwrap_or(DEFAULT_REQUEST_BYTES)
+    let lowest: Option<usize> = limits.min();
+    if lowest.is_none() && !target.has_assumed_request_limit.swap(true, Ordering::Relaxed) {
+        tracing::warn!(
+            assumed_bytes = DEFAULT_REQUEST_BYTES,
+            "no broker of the mirror's target returned socket.request.max.bytes, so the mirror assumes the default; \
+             if the limit is lower, large writes fail. Check that the mirror has DescribeConfigs on the target cluster"
+        );
+    }
+    lowest.unwrap_or(DEFAULT_REQUEST_BYTES)
 }
