@@ -412,7 +412,9 @@ impl Inner {
         service: &str,
         request: Bytes,
     ) -> Result<Bytes, MeshError> {
-        let reply = services::run(self.services.get(service), from, service, request).await?;
+        let handler = self.services.get(service);
+        let call = handler.map(|handler| async move { handler(from, request).await });
+        let reply = services::run(service, call).await?;
         self.check_size(&reply)?;
         Ok(reply)
     }

@@ -3,10 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
 
-use bytes::Bytes;
 use odeon_kernel::locks;
 use odeon_kernel::task::catch_panic;
-use odeon_model::NodeId;
 
 use crate::{DataService, Handler, MeshError};
 
@@ -65,14 +63,12 @@ impl Services {
     }
 }
 
-/// Runs the handler of `service`, if it has one. A panic becomes `MeshError::Failed`.
-pub(crate) async fn run(
-    handler: Option<Handler>,
-    from: NodeId,
+/// Runs `call`, which is `None` if `service` has no handler. A panic becomes `MeshError::Failed`, so the handler must
+/// be called inside the future.
+pub(crate) async fn run<T>(
     service: &str,
-    request: Bytes,
-) -> Result<Bytes, MeshError> {
-    let handler = handler.ok_or_else(|| MeshError::UnknownService(service.to_owned()))?;
-    let reply = catch_panic(async move { handler(from, request).await }).await;
-    reply.map_err(MeshError::Failed)?.map_err(MeshError::Refused)
+    call: Option<impl Future<Output = Result<T, String>>>,
+) -> Result<T, MeshError> {
+    let call = call.ok_or_else(|| MeshError::UnknownService(service.to_owned()))?;
+    catch_panic(call).await.map_err(MeshError::Failed)?.map_err(MeshError::Refused)
 }

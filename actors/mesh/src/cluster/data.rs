@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::locks::lock;
-use odeon_kernel::task::catch_panic;
 use odeon_kernel::{Backoff, Stall, StallKind, TaskGuard};
 use odeon_model::NodeId;
 
@@ -21,7 +20,7 @@ use super::handshake::{HandshakeError, Proved, Purpose};
 use super::link::Link;
 use super::peer::{Outcome, dial};
 use super::{Inner, call, gate};
-use crate::{Chunk, MAX_DATA_BYTES, MeshError, ReplyLimits};
+use crate::{Chunk, MAX_DATA_BYTES, MeshError, ReplyLimits, services};
 
 mod connection;
 
@@ -271,9 +270,8 @@ async fn respond(
     limits: ReplyLimits,
 ) -> Result<Vec<Chunk>, MeshError> {
     let service = inner.services.get_data(name);
-    let service = service.ok_or_else(|| MeshError::UnknownService(name.to_owned()))?;
-    let reply = catch_panic(async move { (service.handler)(from, request, limits).await }).await;
-    let chunks = reply.map_err(MeshError::Failed)?.map_err(MeshError::Refused)?;
+    let call = service.map(|service| async move { (service.handler)(from, request, limits).await });
+    let chunks = services::run(name, call).await?;
     crate::check_size(chunks.iter().map(Chunk::size_bytes).sum(), limits.max_bytes)?;
     Ok(chunks)
 }

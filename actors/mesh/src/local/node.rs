@@ -249,7 +249,8 @@ impl Call {
                 (service.map(|service| service.in_memory(MAX_DATA_BYTES)), MAX_DATA_BYTES)
             }
         };
-        let reply = services::run(handler, self.from.id, self.service, request).await?;
+        let call = handler.map(|handler| async move { handler(self.from.id, request).await });
+        let reply = services::run(self.service, call).await?;
         check_size(reply.len(), max_bytes)?;
         Ok(reply)
     }
