@@ -1,7 +1,7 @@
 //! Chooses the next attempt among a task's calls with one name. It knows no store and no clock.
 //!
 //! A free slot goes to the actor with the fewest running attempts, and among those to the one that has waited longest.
-//! Plain turns would not do: slots would collect at the actor whose attempts take longest.
+//! Plain round-robin would not do: slots would collect at the actor whose attempts take longest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -30,7 +30,7 @@ impl Pacer {
     }
 }
 
-/// A hash of an actor's key. Two actors with the same hash only share their turns.
+/// A hash of an actor's key. Two actors with the same hash only share a queue position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ActorId(u64);
 
@@ -48,14 +48,14 @@ const FIRST: RowId = (i64::MIN, 0);
 const LAST: RowId = (i64::MAX, u64::MAX);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Turn {
+enum QueuePosition {
     Ready { running: u32, ticket: u64 },
     Later { due: i64 },
 }
 
 #[derive(Debug, Default)]
 struct Actor {
-    turn: Option<Turn>,
+    position: Option<QueuePosition>,
     running: u32,
     has_timed_out: bool,
     paused_until: i64,
@@ -74,7 +74,7 @@ pub(super) struct CallQueue {
     running: BTreeMap<CallId, usize>,
     running_bytes: usize,
     actors: BTreeMap<ActorId, Actor>,
-    turns: BTreeSet<(Turn, ActorId)>,
+    positions: BTreeSet<(QueuePosition, ActorId)>,
     tickets: u64,
     /// The time of the last `pop`.
     now: i64,
@@ -104,15 +104,15 @@ impl CallQueue {
 
     /// When `pop` must be called next. `None` while it has to wait for a running attempt or a new call.
     pub(super) fn next_due(&self, max_bytes: usize) -> Option<i64> {
-        let due = match self.turns.first()?.0 {
-            Turn::Ready { .. } => i64::MIN,
-            Turn::Later { due } => due,
+        let due = match self.positions.first()?.0 {
+            QueuePosition::Ready { .. } => i64::MIN,
+            QueuePosition::Later { due } => due,
         };
         let has_room = self.running.len() < self.concurrency && self.running_bytes <= max_bytes;
         has_room.then(|| due.max(self.reserved.unwrap_or(0)))
     }
 
-    /// Removes the call whose turn it is, if an attempt may start.
+    /// Removes the next call, if an attempt may start.
     pub(super) fn pop(&mut self, now: i64, max_bytes: usize) -> Option<CallId> {
         self.next_due(max_bytes).filter(|due| *due <= now)?;
         let (interval, pacer) = &self.rate;
@@ -122,16 +122,17 @@ impl CallQueue {
             self.reserved.filter(|slot| *slot <= now)?;
         }
         self.now = now;
-        let later = (Turn::Later { due: i64::MIN }, ActorId(0));
-        while let Some(&(Turn::Later { due }, actor)) = self.turns.range(later..).next()
+        let later = (QueuePosition::Later { due: i64::MIN }, ActorId(0));
+        while let Some(&(QueuePosition::Later { due }, actor)) =
+            self.positions.range(later..).next()
             && due <= now
         {
             self.update(actor, |_| {});
         }
-        let (_, actor) = *self.turns.first()?;
+        let (_, actor) = *self.positions.first()?;
         let (due, row) = self.waiting_of(actor).next()?;
         self.waiting.remove(&(actor, due, row));
-        self.update(actor, |actor| actor.turn = None);
+        self.update(actor, |actor| actor.position = None);
         Some((actor, row))
     }
 
@@ -172,29 +173,29 @@ impl CallQueue {
         calls.map(|(_, due, row)| (*due, *row))
     }
 
-    /// Changes an actor, and gives it the turn that follows from its calls.
+    /// Changes an actor, and gives it the queue position that follows from its calls.
     fn update(&mut self, id: ActorId, change: impl FnOnce(&mut Actor)) {
         let first_due = self.waiting_of(id).next().map(|(due, _)| due);
         let actor = self.actors.entry(id).or_default();
-        if let Some(turn) = actor.turn {
-            self.turns.remove(&(turn, id));
+        if let Some(position) = actor.position {
+            self.positions.remove(&(position, id));
         }
         change(actor);
         self.tickets += 1;
-        let ticket = match actor.turn {
-            Some(Turn::Ready { ticket, .. }) => ticket,
+        let ticket = match actor.position {
+            Some(QueuePosition::Ready { ticket, .. }) => ticket,
             _ => self.tickets,
         };
         // Otherwise other actors, also of other partitions, would wait for a timeout before each attempt.
         let running = actor.running;
         let is_limited = actor.has_timed_out && running as usize >= self.concurrency.div_ceil(4);
-        actor.turn = match first_due.map(|due| due.max(actor.paused_until)) {
+        actor.position = match first_due.map(|due| due.max(actor.paused_until)) {
             _ if is_limited => None,
             None | Some(NEVER) => None,
-            Some(due) if due <= self.now => Some(Turn::Ready { running, ticket }),
-            Some(due) => Some(Turn::Later { due }),
+            Some(due) if due <= self.now => Some(QueuePosition::Ready { running, ticket }),
+            Some(due) => Some(QueuePosition::Later { due }),
         };
-        self.turns.extend(actor.turn.map(|turn| (turn, id)));
+        self.positions.extend(actor.position.map(|position| (position, id)));
         if first_due.is_none() && running == 0 {
             self.actors.remove(&id);
         }
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tasks_of_a_host_share_a_rate_limit_in_turns() {
+    fn the_tasks_of_a_host_alternate_under_a_shared_rate_limit() {
         let rate = (Duration::from_secs(1), Arc::default());
         let mut queues = [(); 2].map(|()| CallQueue::new(99, rate.clone()));
         let mut starts = Vec::new();
@@ -263,7 +264,7 @@ mod tests {
             }
             prop_assert!(waiting.iter().all(|(call, due)| queue.remove(*call, *due)));
             prop_assert!(queue.running().iter().all(|call| queue.finish(*call, false)));
-            prop_assert!(queue.actors.is_empty() && queue.turns.is_empty());
+            prop_assert!(queue.actors.is_empty() && queue.positions.is_empty());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Typed references to named actors. A request is sent again only if it is known not to have been delivered.
 //!
-//! A node's callers of one actor take turns. A busy actor therefore holds few of the node's requests in flight, and its
-//! own queue has room for the callers of eight nodes.
+//! A node's callers of one actor queue for permits. A busy actor therefore holds few of the node's requests in flight,
+//! and its own queue has room for the callers of eight nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -53,7 +53,7 @@ pub(super) struct Router {
     pub(super) clock: SharedClock,
     gateway: Weak<GatewayState>,
     permits: Arc<Semaphore>,
-    turns: Arc<Mutex<BTreeMap<Destination, Weak<Turns>>>>,
+    limiters: Arc<Mutex<BTreeMap<Destination, Weak<CallLimiter>>>>,
 }
 
 impl Router {
@@ -63,7 +63,7 @@ impl Router {
             clock: gateway.node.clock.clone(),
             gateway: Arc::downgrade(gateway),
             permits: Arc::new(Semaphore::new(MAX_NODE_REQUESTS)),
-            turns: Arc::default(),
+            limiters: Arc::default(),
         }
     }
 
@@ -76,18 +76,18 @@ impl Router {
     }
 
     fn route(&self, name: &str, fixed: Option<NodeId>) -> Route {
-        let (mut all, destination) = (lock(&self.turns), (name.to_owned(), fixed));
+        let (mut all, destination) = (lock(&self.limiters), (name.to_owned(), fixed));
         let shared = all.get(&destination).and_then(Weak::upgrade);
-        let turns = shared.unwrap_or_else(|| {
-            let turns = Arc::new(Turns {
+        let limiter = shared.unwrap_or_else(|| {
+            let limiter = Arc::new(CallLimiter {
                 permits: Semaphore::new(MAX_ACTOR_REQUESTS),
                 latest: Mutex::default(),
             });
-            all.retain(|_, turns| turns.strong_count() > 0);
-            all.insert(destination, Arc::downgrade(&turns));
-            turns
+            all.retain(|_, limiter| limiter.strong_count() > 0);
+            all.insert(destination, Arc::downgrade(&limiter));
+            limiter
         });
-        Route { router: self.clone(), name: name.to_owned(), fixed, turns, last: Arc::default() }
+        Route { router: self.clone(), name: name.to_owned(), fixed, limiter, last: Arc::default() }
     }
 }
 
@@ -130,19 +130,19 @@ impl<Q: Serialize, R: DeserializeOwned> NamedRef<Q, R> {
     /// See [`AskError`], which says whether the actor may have handled the request.
     pub async fn ask(&self, request: &Q, timeout: Duration) -> Result<R, AskError> {
         let route = &self.route;
-        // The request is encoded only in its turn, so that waiting callers hold no copies.
-        let turn = route.wait_for_turn(timeout).await?;
+        // The request is encoded only after the permit is acquired, so that waiting callers hold no copies.
+        let permit = route.acquire_permit(timeout).await?;
         let encode = |form| Body::encode(request, form);
         let question = Question {
             kind: kind_of::<Q>(),
             body: encode(Form::Readable)
                 .map_err(|error| AskError::Rejected(route.explain(error)))?,
             compact: encode(Form::Compact),
-            deadline: turn.deadline,
+            deadline: permit.deadline,
         };
         let started = route.router.clock.monotonic();
         let reply = route.send(question).await;
-        *lock(&route.turns.latest) = route.router.clock.monotonic() - started;
+        *lock(&route.limiter.latest) = route.router.clock.monotonic() - started;
         reply?.decode().map_err(|error| {
             AskError::OutcomeUnknown(route.explain(format!("unexpected reply: {error}")))
         })
@@ -151,20 +151,20 @@ impl<Q: Serialize, R: DeserializeOwned> NamedRef<Q, R> {
 
 /// The requests that a node may have in flight to one actor.
 #[derive(Debug)]
-struct Turns {
+struct CallLimiter {
     permits: Semaphore,
     /// How long the last request was in flight.
     latest: Mutex<Duration>,
 }
 
-/// How long a caller may wait for its turn, if a turn has just taken `latest`. Under overload, every caller would
-/// otherwise get its turn too late for a reply.
+/// How long a caller may wait for a permit, if the last request took `latest`. Under overload, every caller would
+/// otherwise get its permit too late for a reply.
 fn wait_limit(timeout: Duration, latest: Duration) -> Duration {
     max_wait(timeout.saturating_sub(latest * 3 / 2)).max(timeout / 2)
 }
 
 /// A caller's right to have a request in flight. It lasts across retries, so that later callers do not overtake.
-struct Turn<'a> {
+struct CallPermit<'a> {
     deadline: Duration,
     _permit: SemaphorePermit<'a>,
 }
@@ -184,7 +184,7 @@ struct Route {
     name: String,
     fixed: Option<NodeId>,
     /// Shared by this node's references with the same `name` and `fixed`.
-    turns: Arc<Turns>,
+    limiter: Arc<CallLimiter>,
     /// The node that sent the last reply.
     last: Arc<Mutex<Option<NodeId>>>,
 }
@@ -194,15 +194,15 @@ impl Route {
         format!("actor {:?}: {cause}", self.name)
     }
 
-    async fn wait_for_turn(&self, timeout: Duration) -> Result<Turn<'_>, AskError> {
+    async fn acquire_permit(&self, timeout: Duration) -> Result<CallPermit<'_>, AskError> {
         if timeout > MAX_TIMEOUT {
             return Err(AskError::Rejected(self.explain("the timeout is longer than an hour")));
         }
         let time = &*self.router.clock;
         let deadline = time.monotonic() + timeout;
-        let limit = wait_limit(timeout, *lock(&self.turns.latest));
-        match clock::timeout(time, limit, self.turns.permits.acquire()).await {
-            Ok(Ok(_permit)) => Ok(Turn { deadline, _permit }),
+        let limit = wait_limit(timeout, *lock(&self.limiter.latest));
+        match clock::timeout(time, limit, self.limiter.permits.acquire()).await {
+            Ok(Ok(_permit)) => Ok(CallPermit { deadline, _permit }),
             _ => Err(AskError::Unavailable(self.explain(format!(
                 "this node has {MAX_ACTOR_REQUESTS} earlier requests for it without a reply"
             )))),
