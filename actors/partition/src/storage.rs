@@ -258,11 +258,11 @@ impl Actor for Storage {
             }
             StorageMsg::Checkpoint => {
                 let logs = state.arguments.logs.clone();
-                let upkeep = move || {
+                let maintenance = move || {
                     logs.refresh_space();
                     logs.checkpoint();
                 };
-                state.arguments.blocking.run(upkeep).await;
+                state.arguments.blocking.run(maintenance).await;
             }
             StorageMsg::Delete => {
                 state.delete(&myself).await;

@@ -30,7 +30,7 @@ pub enum Lane {
     Prompt,
     /// Syncs that only keep the page cache from filling; one at a time, so that the disk's queue is short.
     Behind,
-    /// Retention and the removal of segments; one log at a time, for the same reason.
+    /// Log maintenance: retention and the removal of segments; one log at a time, for the same reason.
     Upkeep,
     /// Appends, while they are likely to stall; a few at a time.
     Write,
@@ -55,7 +55,7 @@ pub struct DirState {
     logs: AtomicIsize,
     prompt: ByteBudget,
     behind: ByteBudget,
-    upkeep: ByteBudget,
+    maintenance: ByteBudget,
     write: ByteBudget,
     log_start: ByteBudget,
     stalls: Stalls,
@@ -92,7 +92,7 @@ impl DirState {
             logs: AtomicIsize::new(0),
             prompt: ByteBudget::new(CONCURRENT_SYNCS as u64),
             behind: ByteBudget::new(1),
-            upkeep: ByteBudget::new(1),
+            maintenance: ByteBudget::new(1),
             write: ByteBudget::new(CONCURRENT_WRITES),
             log_start: ByteBudget::new(1),
             stalls: Stalls::default(),
@@ -120,7 +120,7 @@ impl DirState {
         match lane {
             Lane::Prompt => &self.prompt,
             Lane::Behind => &self.behind,
-            Lane::Upkeep => &self.upkeep,
+            Lane::Upkeep => &self.maintenance,
             Lane::Write => &self.write,
             Lane::LogStart => &self.log_start,
         }
@@ -134,7 +134,7 @@ impl DirState {
     /// Returns whether no sync or log maintenance is running.
     pub(crate) fn is_quiet(&self) -> bool {
         let is_free = |lane: &ByteBudget| lane.available_bytes() == lane.capacity_bytes();
-        is_free(&self.prompt) && is_free(&self.behind) && is_free(&self.upkeep)
+        is_free(&self.prompt) && is_free(&self.behind) && is_free(&self.maintenance)
     }
 
     /// Notified when a closed segment is on disk or a journal file is retired: a checkpoint then shortens the next

@@ -235,11 +235,11 @@ impl LogWriter {
         Ok(due.len())
     }
 
-    /// Whether [`LogWriter::upkeep`] has something to do.
+    /// Whether [`LogWriter::run_maintenance`] has something to do.
     ///
     /// # Errors
     /// `Fenced`, `Corrupt`, `Closed`, `Offline`.
-    pub fn needs_upkeep(
+    pub fn needs_maintenance(
         &mut self,
         now_ms: i64,
         now: Duration,
@@ -261,7 +261,7 @@ impl LogWriter {
     ///
     /// # Errors
     /// `Fenced`, `Io`, `Corrupt`, `Closed`, `Offline`.
-    pub fn upkeep(
+    pub fn run_maintenance(
         &mut self,
         now_ms: i64,
         now: Duration,
@@ -273,6 +273,34 @@ impl LogWriter {
             later_if_full(self.trim())?;
         }
         Ok(retained)
+    }
+
+    /// The former name of [`LogWriter::needs_maintenance`].
+    ///
+    /// # Errors
+    /// As [`LogWriter::needs_maintenance`].
+    #[deprecated(note = "use `needs_maintenance`")]
+    pub fn needs_upkeep(
+        &mut self,
+        now_ms: i64,
+        now: Duration,
+        high_watermark: Offset,
+    ) -> Result<bool> {
+        self.needs_maintenance(now_ms, now, high_watermark)
+    }
+
+    /// The former name of [`LogWriter::run_maintenance`].
+    ///
+    /// # Errors
+    /// As [`LogWriter::run_maintenance`].
+    #[deprecated(note = "use `run_maintenance`")]
+    pub fn upkeep(
+        &mut self,
+        now_ms: i64,
+        now: Duration,
+        high_watermark: Offset,
+    ) -> Result<Retained> {
+        self.run_maintenance(now_ms, now, high_watermark)
     }
 
     /// When [`LogWriter::run_deletions`] has something to do next (monotonic time).

@@ -50,7 +50,7 @@ fn use_log(manager: &LogManager) -> Result<()> {
     }
     writer.delete_records(4, 4)?;
     writer.save_log_start()?;
-    writer.upkeep(0, Duration::ZERO, log.view().high_watermark())?;
+    writer.run_maintenance(0, Duration::ZERO, log.view().high_watermark())?;
     let limits = CleaningLimits {
         keys_bytes: 1 << 12,
         load_factor: 0.9,

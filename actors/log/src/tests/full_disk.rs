@@ -50,7 +50,7 @@ fn a_log_is_served_after_a_stop_or_a_kill_on_a_full_disk() {
 fn retention_frees_a_full_disk_without_the_delay() {
     for limit in SpaceLimit::ALL {
         let (bed, mut writer) = full(limit, true);
-        let retained = writer.upkeep(i64::MAX, Duration::ZERO, 100).unwrap();
+        let retained = writer.run_maintenance(i64::MAX, Duration::ZERO, 100).unwrap();
         assert_eq!(retained.log_start, 100, "{limit:?}");
         let entries = bed.sim.as_ref().unwrap().read_dir(&bed.folder()).unwrap();
         let segments = entries.iter().filter(|entry| entry.name.contains(".log"));

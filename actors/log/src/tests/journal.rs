@@ -321,7 +321,7 @@ fn replay_does_not_overwrite_a_compacted_segment_even_without_recovery_points() 
 fn replay_does_not_restore_a_segment_that_retention_deleted() {
     let mut node = Node::new(2, 1 << 20);
     node.round(10).unwrap();
-    let retained = node.writers[0].upkeep(i64::MAX, Duration::ZERO, 2).unwrap();
+    let retained = node.writers[0].run_maintenance(i64::MAX, Duration::ZERO, 2).unwrap();
     assert_eq!(retained.segments, 1);
     assert_eq!(ends_after_power_loss(&node.disk), [2, 2]);
     let (manager, _) = restart(&node.disk);

@@ -129,7 +129,7 @@ fn a_log_is_at_rest_only_while_nothing_is_to_sync_to_expire_or_to_delete() {
     writer.expire_producers(2_000).unwrap();
 
     assert!(reader.is_at_rest(6_000) && !reader.is_at_rest(6_001));
-    writer.upkeep(6_001, Duration::ZERO, 2).unwrap();
+    writer.run_maintenance(6_001, Duration::ZERO, 2).unwrap();
     sync(&mut writer);
     assert!(!reader.is_at_rest(6_001), "files wait for their removal");
     writer.run_deletions(Duration::MAX).unwrap();

@@ -50,8 +50,8 @@ fn counted_bytes(writer: &LogWriter) -> u64 {
 /// Runs any log maintenance that is due at that second.
 fn keep(writer: &mut LogWriter, second: u64) {
     let now = Duration::from_secs(second);
-    if writer.needs_upkeep(0, now, 0).unwrap() {
-        writer.upkeep(0, now, 0).unwrap();
+    if writer.needs_maintenance(0, now, 0).unwrap() {
+        writer.run_maintenance(0, now, 0).unwrap();
     }
 }
 

@@ -48,7 +48,7 @@ fn filled() -> (Two, Log, LogWriter) {
 
 fn evict(writer: &mut LogWriter, tiered_end: i64) {
     writer.log().set_tiered_end(OWNER, tiered_end, None);
-    writer.upkeep(clock().now_ms(), Duration::ZERO, 40).unwrap();
+    writer.run_maintenance(clock().now_ms(), Duration::ZERO, 40).unwrap();
 }
 
 fn offsets(log: &Log) -> [i64; 3] {
@@ -115,7 +115,7 @@ fn version(disk: &SimDisk, dir: &Path) -> String {
 fn local_retention_stops_at_the_tiered_end_and_keeps_the_log_start() {
     let (two, log, mut writer) = filled();
     assert!(!log.set_tiered_end(Uuid::ONE, 40, None), "another owner");
-    writer.upkeep(clock().now_ms(), Duration::ZERO, 40).unwrap();
+    writer.run_maintenance(clock().now_ms(), Duration::ZERO, 40).unwrap();
     assert_eq!(offsets(&log), [0, 0, 40]);
     assert_eq!(version(&two.disk, Path::new("/a")), "version=1");
     evict(&mut writer, 29);
@@ -135,9 +135,9 @@ fn local_retention_stops_at_the_tiered_end_and_keeps_the_log_start() {
 fn an_idle_segment_is_closed_after_the_roll_time() {
     let (_two, log, mut writer) = filled();
     let now_ms = clock().now_ms();
-    assert!(!writer.needs_upkeep(now_ms, Duration::ZERO, 40).unwrap());
-    assert!(writer.needs_upkeep(now_ms + 3_700_000, Duration::ZERO, 40).unwrap());
-    writer.upkeep(now_ms + 3_700_000, Duration::ZERO, 40).unwrap();
+    assert!(!writer.needs_maintenance(now_ms, Duration::ZERO, 40).unwrap());
+    assert!(writer.needs_maintenance(now_ms + 3_700_000, Duration::ZERO, 40).unwrap());
+    writer.run_maintenance(now_ms + 3_700_000, Duration::ZERO, 40).unwrap();
     let closed = log.reader().closed_segments(now_ms).unwrap();
     assert_eq!(closed.iter().map(|one| one.end_offset).collect::<Vec<_>>(), [10, 20, 30, 40]);
 }
@@ -233,7 +233,8 @@ fn disabling_tiering_or_a_new_owner_gives_up_the_remote_records() {
         log.set_config(config);
         assert_eq!((offsets(&log), log.view().tiered_end()), ([20, 20, 40], None));
         writer.delete_records(30, 40).unwrap();
-        let work = || assert_eq!(writer.upkeep(0, Duration::ZERO, 40).unwrap().segments, 1);
+        let work =
+            || assert_eq!(writer.run_maintenance(0, Duration::ZERO, 40).unwrap().segments, 1);
         crash_during(&two.disk, work, |_, log| assert_eq!(log.view().log_end(), 40));
         assert!(!two.disk.exists(Path::new(HEAD)));
     }

@@ -60,7 +60,7 @@ impl Timed {
     /// Advances the clock to `NOW + elapsed_ms`, applies retention and returns the log start.
     fn retain_at(&mut self, elapsed_ms: i64) -> i64 {
         self.clock.shift_wall_ms(NOW + elapsed_ms - self.clock.now_ms());
-        let retained = self.writer.upkeep(self.clock.now_ms(), Duration::ZERO, i64::MAX);
+        let retained = self.writer.run_maintenance(self.clock.now_ms(), Duration::ZERO, i64::MAX);
         retained.unwrap().log_start
     }
 }

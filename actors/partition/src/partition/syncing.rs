@@ -65,7 +65,7 @@ where
 /// Starts log maintenance if any is due. Returns whether it started.
 ///
 /// # Errors
-/// As [`LogWriter::needs_upkeep`].
+/// As [`LogWriter::needs_maintenance`].
 pub(super) fn start_maintenance<M>(
     writer: &mut LogWriter,
     clock: &SharedClock,
@@ -77,7 +77,7 @@ where
     M: Message + From<IoEvent>,
 {
     let (now_ms, now) = (clock.now_ms(), clock.monotonic());
-    if !writer.needs_upkeep(now_ms, now, high_watermark)? {
+    if !writer.needs_maintenance(now_ms, now, high_watermark)? {
         return Ok(false);
     }
     let slots = writer.log().directory().slots(Lane::Upkeep).clone();
@@ -85,8 +85,8 @@ where
     spawn(async move {
         let _permit = slots.acquire(1).await;
         let (now_ms, now) = (clock.now_ms(), clock.monotonic());
-        let upkeep = move || writer.upkeep(now_ms, now, high_watermark);
-        let kept = blocking.run(upkeep).await;
+        let maintenance = move || writer.run_maintenance(now_ms, now, high_watermark);
+        let kept = blocking.run(maintenance).await;
         let _ = to.cast(IoEvent::Maintained(kept).into());
     });
     Ok(true)

@@ -101,7 +101,7 @@ fn history(seed: u64) -> History {
             earlier = disk.fork();
             let start = logs[0].reader().segments()[1].base_offset;
             writers[0].delete_records(start, start).unwrap();
-            writers[0].upkeep(0, Duration::ZERO, start).unwrap();
+            writers[0].run_maintenance(0, Duration::ZERO, start).unwrap();
         }
     }
     manager.checkpoint();

@@ -133,7 +133,7 @@ fn replayed_records_without_a_timestamp_get_their_full_retention() {
     let mut writer =
         manager.create(&name(0), TOPIC_ID, config).unwrap().take_lease(lease(2)).unwrap();
     let starts = [250_000, 250_001]
-        .map(|now_ms| writer.upkeep(now_ms, Duration::ZERO, 2).unwrap().log_start);
+        .map(|now_ms| writer.run_maintenance(now_ms, Duration::ZERO, 2).unwrap().log_start);
     assert_eq!(starts, [0, 2]);
 }
 

@@ -165,7 +165,7 @@ impl Process<'_> {
                 model.start = model.start.max(flushed - rng.below(4) as i64);
                 writer.delete_records(model.start.min(flushed), flushed)?;
                 writer.save_log_start()?;
-                writer.upkeep(0, Duration::ZERO, flushed)?;
+                writer.run_maintenance(0, Duration::ZERO, flushed)?;
             }
             6 => drop(writer.roll()?),
             7 => {
