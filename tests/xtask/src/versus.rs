@@ -1,6 +1,6 @@
 //! `cargo xtask versus`: Apache Kafka and Odeon in turn on this machine, under the same load.
 //!
-//! By default it measures an ordinary service's load with default settings (`service.rs`). `--peak` floods few
+//! By default it measures an ordinary service's load with default settings (`service.rs`). `--peak` saturates few
 //! partitions with librdkafka instead (`rows.rs`), and `--gate` runs both and fails if a goal is missed. `scale`
 //! compares clusters with thousands of partitions (`scale.rs`).
 //!
@@ -144,7 +144,7 @@ impl Arguments {
         service.retain(|_| !self.peak && !self.is_special());
         let has_peak =
             self.peak || self.gate || self.list || self.row.is_some() || self.is_special();
-        peak.retain(|row| has_peak && !self.tls && (!self.gate || row.is_judged()));
+        peak.retain(|row| has_peak && !self.tls && (!self.gate || row.has_targets()));
         (service, peak)
     }
 
@@ -159,13 +159,13 @@ impl Arguments {
 struct Bench {
     /// The load program.
     load: PathBuf,
-    /// Our node and command line.
+    /// The Odeon binary, for nodes and for the CLI.
     odeon: PathBuf,
-    /// Another binary of ours, which takes Kafka's place.
+    /// Another Odeon binary, which takes Kafka's place.
     baseline: Option<PathBuf>,
-    /// Apache Kafka's.
+    /// The directory of Apache Kafka's jars.
     jars: PathBuf,
-    /// Where data goes, on the disk that is measured.
+    /// The data directory, on the disk that is measured.
     home: PathBuf,
     pairs: usize,
     seconds: f64,
@@ -221,7 +221,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         missed += measure(arguments, &bench, &peak_rows)?;
         fs::remove_dir_all(&bench.home)?;
     }
-    judged(arguments, missed)
+    enforce_goals(arguments, missed)
 }
 
 /// Measures the service load, and returns how many goals are missed.
@@ -264,7 +264,7 @@ fn existing(binary: &Path) -> Result<PathBuf> {
     found.map_err(|error| format!("{}: {error}", binary.display()).into())
 }
 
-/// How long it takes, roughly.
+/// The estimated duration, in minutes.
 fn minutes(arguments: &Arguments, rows: &[&Row]) -> f64 {
     let pairs = arguments.pairs();
     if arguments.clients {
@@ -318,17 +318,17 @@ fn measure(arguments: &Arguments, bench: &Bench, rows: &[&Row]) -> Result<usize>
             return Ok(0);
         }
         println!("\n{}", table::markdown(&lines));
-        picture(bench, "chart", &table::json(&lines))?;
+        write_chart(bench, "chart", &table::json(&lines))?;
     }
-    let mut missed = gate::judge(&lines);
+    let mut missed = gate::check_targets(&lines);
     if arguments.has_ops() {
         missed += ops::measure(bench, !arguments.gate)?;
     }
     Ok(missed)
 }
 
-/// What falls short is an error only where it is asked for.
-fn judged(arguments: &Arguments, missed: usize) -> Result<()> {
+/// Fails for missed goals only with `--gate`.
+fn enforce_goals(arguments: &Arguments, missed: usize) -> Result<()> {
     match missed {
         0 => Ok(()),
         _ if !arguments.gate => Ok(()),
@@ -336,23 +336,23 @@ fn judged(arguments: &Arguments, missed: usize) -> Result<()> {
     }
 }
 
-/// Leaves figures as a picture, drawn by the load program's command of that name.
-fn picture(bench: &Bench, name: &str, figures: &serde_json::Value) -> Result<()> {
-    let picture = bench.home.with_file_name(format!("{name}.svg"));
+/// Writes an SVG chart, using the load program's subcommand `name`.
+fn write_chart(bench: &Bench, name: &str, figures: &serde_json::Value) -> Result<()> {
+    let path = bench.home.with_file_name(format!("{name}.svg"));
     let mut chart = Command::new(&bench.load);
     chart.arg(name).stdin(Stdio::piped());
-    let mut chart = chart.stdout(File::create(&picture)?).spawn()?;
+    let mut chart = chart.stdout(File::create(&path)?).spawn()?;
     if let Some(mut stdin) = chart.stdin.take() {
         stdin.write_all(figures.to_string().as_bytes())?;
     }
     if !chart.wait()?.success() {
         return Err(format!("the {name} were not drawn").into());
     }
-    println!("{}", picture.display());
+    println!("{}", path.display());
     Ok(())
 }
 
-/// Builds and fetches what is needed beside our binary.
+/// Builds the load program, fetches Kafka and reserves warm memory.
 fn prepare(odeon: PathBuf, pairs: usize, seconds: f64, minutes: f64) -> Result<Bench> {
     let home = sh::target().join("versus");
     let jars = kafka_jars(&sh::target().join("compat"))?;
@@ -370,7 +370,7 @@ fn prepare(odeon: PathBuf, pairs: usize, seconds: f64, minutes: f64) -> Result<B
 }
 
 impl Bench {
-    /// Kafka first: it has to get warm.
+    /// Both systems. Kafka is first, because it needs a warm-up.
     fn makes(&self) -> [Make; 2] {
         let kafka = Make::Kafka(self.jars.clone());
         [self.baseline.clone().map_or(kafka, Make::Odeon), Make::Odeon(self.odeon.clone())]

@@ -1,7 +1,6 @@
-//! Our client, librdkafka and Java's client under the same loads on one node of ours, in turn.
+//! Compares odeon-client, librdkafka and the Java client under the same loads on one Odeon node.
 //!
-//! What is read was written by librdkafka, the same for all. Java's compilers are warm before anything
-//! counts.
+//! All consumers read records that librdkafka produced. Java's JIT compiler is warmed up before measuring.
 
 use std::process::{Command, Stdio};
 use std::thread::{self, sleep};
@@ -15,53 +14,53 @@ use super::stats::{Spread, short};
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
-/// Whose clients, in the order of the table: ours first, then those it is compared with.
+/// The clients in table order, with Odeon's first.
 const CLIENTS: [&str; 3] = ["Odeon", "librdkafka", "Java"];
 
-/// What a client does, and what is demanded of ours in terms of librdkafka's.
+/// A load, and the targets for Odeon's client relative to librdkafka.
 struct Row {
     name: &'static str,
-    /// What the load programs call it.
+    /// The subcommand of the load programs.
     load: &'static str,
     size_bytes: u32,
-    /// How much there is to read, in records.
+    /// The number of records to consume.
     records: u64,
-    demands: &'static [(Metric, Demand)],
+    targets: &'static [(Metric, Target)],
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Demand {
+enum Target {
     AtLeast(f64),
     AtMost(f64),
 }
 
-use Demand::{AtLeast, AtMost};
+use Target::{AtLeast, AtMost};
 
-const FASTER: &[(Metric, Demand)] = &[(Metric::Rate, AtLeast(1.0)), (Metric::Cpu, AtMost(0.7))];
+const FASTER: &[(Metric, Target)] = &[(Metric::Rate, AtLeast(1.0)), (Metric::Cpu, AtMost(0.7))];
 
 const ROWS: [Row; 5] = [
-    Row { name: "produce, 100 B", load: "produce", size_bytes: 100, records: 0, demands: FASTER },
-    Row { name: "produce, 1 KiB", load: "produce", size_bytes: 1024, records: 0, demands: FASTER },
+    Row { name: "produce, 100 B", load: "produce", size_bytes: 100, records: 0, targets: FASTER },
+    Row { name: "produce, 1 KiB", load: "produce", size_bytes: 1024, records: 0, targets: FASTER },
     Row {
         name: "consume, 100 B",
         load: "consume",
         size_bytes: 100,
         records: 6_000_000,
-        demands: FASTER,
+        targets: FASTER,
     },
     Row {
         name: "consume, 1 KiB",
         load: "consume",
         size_bytes: 1024,
         records: 1_500_000,
-        demands: FASTER,
+        targets: FASTER,
     },
     Row {
         name: "end to end, 100 B at 1,000/s",
         load: "latency",
         size_bytes: 100,
         records: 0,
-        demands: &[(Metric::P99, AtMost(1.0))],
+        targets: &[(Metric::P99, AtMost(1.0))],
     },
 ];
 
@@ -88,7 +87,7 @@ impl Metric {
         }
     }
 
-    /// Of a load, if it says something there.
+    /// The metric's value, if it applies to the row's load.
     fn of(self, row: &Row, figures: &Figures) -> Option<f64> {
         let is_paced = row.load == "latency";
         match self {
@@ -101,20 +100,19 @@ impl Metric {
     }
 }
 
-/// For how long it gets warm, and is measured then.
+/// The warm-up and measurement durations, in seconds.
 const LATENCY_S: [&str; 2] = ["2", "8"];
 
-/// How long it takes, roughly.
+/// The estimated duration, in minutes.
 pub(super) fn minutes(rounds: usize) -> f64 {
     1.0 + rounds as f64 * 1.7
 }
 
-/// Measures the rows with `part` in their name, prints a table and the judgement; returns how many
-/// demands are not met.
+/// Measures the rows with `part` in their name, prints the results, and returns the number of missed targets.
 pub(super) fn measure(bench: &Bench, part: &str) -> Result<usize> {
     let make = Make::Odeon(bench.odeon.clone());
     let nodes = Nodes::start(&bench.home, &make, 1)?;
-    let (mut table, mut verdicts) = (Vec::new(), Vec::new());
+    let (mut table, mut results) = (Vec::new(), Vec::new());
     for row in ROWS.iter().filter(|row| row.name.contains(part)) {
         bench.progress.say(row.name);
         let rounds = measure_row(bench, &nodes, &make, row)?;
@@ -124,14 +122,14 @@ pub(super) fn measure(bench: &Bench, part: &str) -> Result<usize> {
                 table.push(line);
             }
         }
-        verdicts.extend(row.demands.iter().filter_map(|(metric, demand)| {
+        results.extend(row.targets.iter().filter_map(|(metric, target)| {
             let ratio = ratio(row, *metric, &rounds, 1)?.median;
-            let (holds, words, bound) = match *demand {
+            let (holds, relation, bound) = match *target {
                 AtLeast(bound) => (ratio >= bound, "at least", bound),
                 AtMost(bound) => (ratio <= bound, "at most", bound),
             };
             let metric = format!("{} over librdkafka's", metric.name());
-            Some((holds, verdict(holds, row.name, &metric, ratio, words, bound)))
+            Some((holds, verdict(holds, row.name, &metric, ratio, relation, bound)))
         }));
     }
     drop(nodes);
@@ -139,15 +137,15 @@ pub(super) fn measure(bench: &Bench, part: &str) -> Result<usize> {
         let kept = gone(bench, &make)?;
         let holds = kept <= BUFFER_MB;
         let what = "kept, MB";
-        verdicts.push((holds, verdict(holds, GONE, what, kept, "at most", BUFFER_MB)));
+        results.push((holds, verdict(holds, GONE, what, kept, "at most", BUFFER_MB)));
     }
     println!("| | {} |", CLIENTS.join(" | "));
     println!("|---|---|---|---|\n{}", table.join("\n"));
-    verdicts.iter().for_each(|(_, said)| println!("{said}"));
-    Ok(verdicts.iter().filter(|(holds, _)| !holds).count())
+    results.iter().for_each(|(_, said)| println!("{said}"));
+    Ok(results.iter().filter(|(holds, _)| !holds).count())
 }
 
-/// For each round, what each client did.
+/// Returns each client's figures for each round.
 fn measure_row(bench: &Bench, nodes: &Nodes, make: &Make, row: &Row) -> Result<Vec<[Figures; 3]>> {
     let topic = row.name.replace([' ', ',', '/'], "-");
     let is_read = row.records > 0;
@@ -160,9 +158,9 @@ fn measure_row(bench: &Bench, nodes: &Nodes, make: &Make, row: &Row) -> Result<V
     let mut rounds = Vec::new();
     for round in 0..bench.pairs {
         let mut figures = [const { None }; 3];
-        // Who is first changes: what one leaves behind hits all.
-        for turn in 0..CLIENTS.len() {
-            let client = (round + turn) % CLIENTS.len();
+        // The order rotates, so that the after-effects of a run affect all clients equally.
+        for step in 0..CLIENTS.len() {
+            let client = (round + step) % CLIENTS.len();
             if !is_read {
                 load::create(bench, nodes, make, &topic, 1)?;
             }
@@ -191,7 +189,7 @@ fn measure_row(bench: &Bench, nodes: &Nodes, make: &Make, row: &Row) -> Result<V
     Ok(rounds)
 }
 
-/// A load by one of the clients, to be told more.
+/// The command that runs a load with one client. The caller adds more arguments.
 fn command(bench: &Bench, nodes: &Nodes, client: usize, load: &str, topic: &str) -> Command {
     match CLIENTS[client] {
         "Java" => {
@@ -213,7 +211,7 @@ fn command(bench: &Bench, nodes: &Nodes, client: usize, load: &str, topic: &str)
     }
 }
 
-/// Ours in terms of another's, round by round.
+/// The ratio of Odeon's client to another client, per round.
 fn ratio(row: &Row, metric: Metric, rounds: &[[Figures; 3]], other: usize) -> Option<Spread> {
     let ratios = rounds.iter().map(|round| {
         let (ours, theirs) = (metric.of(row, &round[0])?, metric.of(row, &round[other])?);
@@ -237,11 +235,11 @@ fn line(row: &Row, metric: Metric, rounds: &[[Figures; 3]]) -> Option<String> {
 const GONE: &str = "the broker is gone";
 /// The default of `ProducerConfig::buffer_bytes`, in 10^6 bytes.
 const BUFFER_MB: f64 = 33.6;
-/// How long the broker is there, which Java needs half of to begin, and how long the load goes on in all.
+/// How long the broker runs (Java needs half of it to start), and the total duration of the load.
 const THERE: Duration = Duration::from_secs(8);
 const GONE_S: &str = "14";
 
-/// Kills the broker under each client's producer; says what each took in and kept, and returns ours.
+/// Kills the broker under each client's producer, prints the MB that each buffered, and returns Odeon's figure.
 fn gone(bench: &Bench, make: &Make) -> Result<f64> {
     let mut ours = 0.0;
     for (client, name) in CLIENTS.iter().enumerate() {

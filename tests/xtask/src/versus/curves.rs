@@ -1,8 +1,8 @@
-//! What a record costs as partitions and connections become many.
+//! The cost of a record as the number of partitions or connections grows.
 //!
-//! Each count has a topic of its own in the same cluster, those before stay: Kafka's compiler is warm,
-//! and what is idle counts too. Both run all the while and are loaded in turn. Where Kafka (or ours)
-//! does not get to a count, its curve ends.
+//! Each count has its own topic in the same cluster, and earlier topics stay: Kafka's JIT compiler is warm, and idle
+//! partitions count too. Both clusters run throughout and are loaded alternately. A system's curve ends at the first
+//! count that it fails to reach.
 
 use serde_json::{Value, json};
 
@@ -14,18 +14,18 @@ use crate::sh::Result;
 
 const PARTITIONS: [u32; 6] = [1, 10, 100, 1_000, 10_000, 50_000];
 const CONNECTIONS: [u32; 5] = [1, 10, 100, 1_000, 5_000];
-/// Of the topic that many connections share.
+/// The partition count of the topic that many connections share.
 const SHARED_PARTITIONS: u32 = 12;
-/// So many connections spread what goes to many partitions.
+/// The number of connections for the loads with many partitions.
 const SPREADING: u32 = 4;
 const SECONDS: &str = "3";
 
-/// How long it takes.
+/// The estimated duration, in minutes.
 pub(super) fn minutes(pairs: usize) -> f64 {
     5.0 + pairs as f64 * 1.5
 }
 
-/// One count on one side.
+/// One system's figures at one count.
 #[derive(Debug, Clone, Copy)]
 struct Point {
     cpu_us: f64,
@@ -34,36 +34,36 @@ struct Point {
     peak_mb: f64,
 }
 
-/// A curve of both.
+/// A curve for both systems.
 #[derive(Debug)]
 struct Curve {
     name: &'static str,
-    /// The counts, and Kafka's and our point.
+    /// Each count, with Kafka's point and Odeon's.
     points: Vec<(u32, [Option<Point>; 2])>,
 }
 
-/// A cluster until it fails.
-struct Rival<'a> {
+/// A cluster that is measured until it fails.
+struct SystemUnderTest<'a> {
     bench: &'a Bench,
     make: Make,
     nodes: Option<Nodes>,
 }
 
-/// Measures both curves, prints them, and leaves them as a picture.
+/// Measures both curves, prints them, and writes a chart.
 pub(crate) fn measure(bench: &Bench) -> Result<()> {
-    let mut rivals = Vec::new();
+    let mut systems = Vec::new();
     for make in bench.makes() {
         let nodes = Some(Nodes::start(&bench.home, &make, 1)?);
-        rivals.push(Rival { bench, make, nodes });
+        systems.push(SystemUnderTest { bench, make, nodes });
     }
-    for rival in &mut rivals {
-        rival.create("shared", SHARED_PARTITIONS)?;
-        // Compilers are warm behind it.
-        rival.load("shared", SHARED_PARTITIONS, SPREADING, &["--seconds", "20"])?;
+    for system in &mut systems {
+        system.create("shared", SHARED_PARTITIONS)?;
+        // This load warms up the JIT compiler.
+        system.load("shared", SHARED_PARTITIONS, SPREADING, &["--seconds", "20"])?;
     }
-    let mut by = |name, counts: &[u32], point: fn(&Rival<'_>, u32) -> Result<Point>| {
+    let mut by = |name, counts: &[u32], point: fn(&SystemUnderTest<'_>, u32) -> Result<Point>| {
         let points = counts.iter().map(|&count| {
-            let [kafka, odeon] = &mut rivals[..] else {
+            let [kafka, odeon] = &mut systems[..] else {
                 unreachable!("there are two");
             };
             let both = [kafka.try_to(count, point), odeon.try_to(count, point)];
@@ -74,8 +74,8 @@ pub(crate) fn measure(bench: &Bench) -> Result<()> {
         Curve { name, points }
     };
     let curves = [
-        by("connections", &CONNECTIONS, |rival, count| rival.at_connections(count)),
-        by("partitions", &PARTITIONS, |rival, count| rival.at_partitions(count)),
+        by("connections", &CONNECTIONS, |system, count| system.at_connections(count)),
+        by("partitions", &PARTITIONS, |system, count| system.at_partitions(count)),
     ];
     println!("{HEAD}");
     for curve in &curves {
@@ -86,8 +86,8 @@ pub(crate) fn measure(bench: &Bench) -> Result<()> {
     draw(bench, &curves)
 }
 
-impl Rival<'_> {
-    /// A point, or the end of this side.
+impl SystemUnderTest<'_> {
+    /// Measures a point. A failure ends this system's curve.
     fn try_to(&mut self, count: u32, point: fn(&Self, u32) -> Result<Point>) -> Option<Point> {
         self.nodes.as_ref()?;
         match point(self, count) {
@@ -161,7 +161,7 @@ fn line(name: &str, count: u32, [kafka, odeon]: &[Option<Point>; 2]) -> String {
     format!("| {count} {name} | {cpu} | {rate} | {p99} | {memory} |")
 }
 
-/// Leaves the curves as a picture.
+/// Writes a chart of the curves.
 fn draw(bench: &Bench, curves: &[Curve]) -> Result<()> {
     let side = |curve: &Curve, at: usize| {
         let points = curve.points.iter().filter_map(|(count, both)| {
@@ -173,5 +173,5 @@ fn draw(bench: &Bench, curves: &[Curve]) -> Result<()> {
     let all = curves.iter().map(
         |curve| json!({ "name": curve.name, "kafka": side(curve, 0), "odeon": side(curve, 1) }),
     );
-    super::picture(bench, "curves", &Value::from_iter(all))
+    super::write_chart(bench, "curves", &Value::from_iter(all))
 }

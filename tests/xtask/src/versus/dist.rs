@@ -1,10 +1,10 @@
-//! `cargo xtask dist`: the binary for production, laid out by where a loaded node spends its time.
+//! `cargo xtask dist`: the production binary, built with profile-guided optimization (PGO).
 //!
 //! ```text
 //! build with counters --> load one node and three --> build again, guided by the counts
 //! ```
-//! A node that sleeps between two records finds the processor's caches cold, and pays for each line of code on a
-//! record's way. What the loads do not reach is compiled for size. See "Profile-guided Optimization" in the rustc book.
+//! A node that sleeps between two records finds the CPU caches cold, and pays for each line of code on a record's path.
+//! Code that the loads do not reach is compiled for size. See "Profile-guided Optimization" in the rustc book.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,9 +16,9 @@ use crate::compat::broker::fresh;
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
-/// What the load program is told. What is produced goes to 12 partitions, and is consumed too.
+/// The load program's arguments. Produced records go to 12 partitions, and are consumed too.
 ///
-/// Single records come often enough to count as hot beside the floods, whose loops turn for each record.
+/// Single records are frequent enough to count as hot next to the peak loads, whose loops run once per record.
 const LOADS: [&str; 8] = [
     "latency --warm 0 --seconds 2 --rate 2000",
     "latency --warm 0 --seconds 2 --rate 2000 --client odeon",
@@ -30,13 +30,13 @@ const LOADS: [&str; 8] = [
     "produce --records 20000 -X compression.codec=gzip",
 ];
 
-/// Builds it, and says where it is.
+/// Builds the binary and prints its path.
 pub(crate) fn run() -> Result<()> {
     println!("{}", build()?.display());
     Ok(())
 }
 
-/// Builds it; what has not changed is neither built nor counted again.
+/// Builds the binary. Unchanged code is neither rebuilt nor profiled again.
 pub(super) fn build() -> Result<PathBuf> {
     let load = load::program()?;
     let home = std::path::absolute(sh::target().join("guided"))?;
@@ -87,14 +87,14 @@ fn train(home: &Path, odeon: &Path, load: &Path, count: usize) -> Result<()> {
     let nodes = Nodes::start(&data, &Make::Odeon(odeon.to_owned()), count)?;
     for (kind, settings) in [("cache", &["--config", PAGE_CACHE][..]), ("disk", &[])] {
         for (number, words) in LOADS.into_iter().enumerate() {
-            let is_flood = words.starts_with("produce");
-            let partitions = if is_flood { "12" } else { "1" };
+            let is_peak_load = words.starts_with("produce");
+            let partitions = if is_peak_load { "12" } else { "1" };
             let topic = format!("{kind}-{number}");
             let mut create = Command::new(odeon);
             create.args(["topic", "create", &topic, "--partitions", partitions]);
             create.args(["--bootstrap", &nodes.addresses]);
             sh::run(create.args(settings).stdout(Stdio::null()))?;
-            for words in [words].into_iter().chain(is_flood.then_some("consume")) {
+            for words in [words].into_iter().chain(is_peak_load.then_some("consume")) {
                 let mut command = Command::new(load);
                 command.args(words.split(' '));
                 load::figures(command.args(["--bootstrap", &nodes.addresses, "--topic", &topic]))?;
@@ -106,7 +106,7 @@ fn train(home: &Path, odeon: &Path, load: &Path, count: usize) -> Result<()> {
     Ok(fs::remove_dir_all(data)?)
 }
 
-/// The compiler's own `llvm-profdata`, installed if need be: that of another LLVM cannot read its counts.
+/// The toolchain's `llvm-profdata`, installed if necessary. Another LLVM version cannot read the profiles.
 fn merger() -> Result<PathBuf> {
     let merger = Path::new(&sh::rustc("target-libdir")?).with_file_name("bin/llvm-profdata");
     if !merger.exists() {

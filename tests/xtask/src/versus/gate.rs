@@ -1,4 +1,4 @@
-//! What is demanded of the ratios, and whether it holds.
+//! The targets for the ratios, and their check.
 
 use super::load::Sample;
 use super::stats::{Spread, short};
@@ -14,9 +14,9 @@ pub(crate) enum Metric {
     P999,
     /// p99 of the first half second of a paced load, which is not part of the others.
     Start,
-    /// Of the brokers, in seconds a GB of payload.
+    /// The brokers' CPU time, in seconds per GB of payload.
     Cpu,
-    /// The most that was resident during the run.
+    /// The peak resident memory during the run.
     Memory,
 }
 
@@ -49,27 +49,27 @@ impl Metric {
     }
 }
 
-/// Of Odeon's figure over Kafka's.
+/// A target for the ratio of Odeon's figure to Kafka's.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Limit {
     AtLeast(Metric, f64),
     AtMost(Metric, f64),
-    /// The rate is one of those of which the median is at least `NOT_BELOW`, and none under `NEVER`.
+    /// The rate ratio is at least `NEVER`, and the median of all such ratios is at least `NOT_BELOW`.
     NotBelow,
 }
 
 const NOT_BELOW: f64 = 0.95;
 const NEVER: f64 = 0.85;
 
-/// Of one node under any load, in MB.
+/// The memory limit of one node under any load, in MB.
 const LOADED_MB: f64 = 80.0;
 
-/// Says of each demand whether it holds, and how many do not.
-pub(crate) fn judge(lines: &[Line]) -> usize {
+/// Prints the result for each target, and returns the number of missed targets.
+pub(crate) fn check_targets(lines: &[Line]) -> usize {
     let mut missed = 0;
-    let mut say = |holds: bool, line: &str, metric: &str, figure, words, bound| {
+    let mut report = |holds: bool, line: &str, metric: &str, figure, relation, bound| {
         missed += usize::from(!holds);
-        println!("{}", verdict(holds, line, metric, figure, words, bound));
+        println!("{}", verdict(holds, line, metric, figure, relation, bound));
     };
     for nodes in [1, 3] {
         let mut rates = Vec::new();
@@ -89,10 +89,10 @@ pub(crate) fn judge(lines: &[Line]) -> usize {
                 }
                 match is_floor {
                     true => {
-                        say(ratio >= bound, &line.name, metric.name(), ratio, "at least", bound)
+                        report(ratio >= bound, &line.name, metric.name(), ratio, "at least", bound)
                     }
                     false => {
-                        say(ratio <= bound, &line.name, metric.name(), ratio, "at most", bound)
+                        report(ratio <= bound, &line.name, metric.name(), ratio, "at most", bound)
                     }
                 }
             }
@@ -100,27 +100,27 @@ pub(crate) fn judge(lines: &[Line]) -> usize {
         if let Some(rates) = Spread::of(rates) {
             let rate = rates.median;
             let name = format!("{nodes} nodes: rates not below Kafka's");
-            say(rate >= NOT_BELOW, &name, "median", rate, "at least", NOT_BELOW);
+            report(rate >= NOT_BELOW, &name, "median", rate, "at least", NOT_BELOW);
         }
     }
     let single = lines.iter().filter(|line| line.nodes == 1);
     let loaded = single.flat_map(|line| &line.pairs).map(|[_, odeon]| odeon.peak_mb);
     if let Some(loaded) = Spread::of(loaded) {
         let most = loaded.most;
-        say(most <= LOADED_MB, "loaded", "memory, MB", most, "at most", LOADED_MB);
+        report(most <= LOADED_MB, "loaded", "memory, MB", most, "at most", LOADED_MB);
     }
     missed
 }
 
-/// A line that says so.
+/// Formats the result for one target.
 pub(crate) fn verdict(
     holds: bool,
     what: &str,
     metric: &str,
     figure: f64,
-    words: &str,
+    relation: &str,
     bound: f64,
 ) -> String {
     let mark = if holds { "ok  " } else { "MISS" };
-    format!("{mark} {what}: {metric} {} ({words} {bound})", short(figure))
+    format!("{mark} {what}: {metric} {} ({relation} {bound})", short(figure))
 }

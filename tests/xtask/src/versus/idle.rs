@@ -1,5 +1,4 @@
-//! What is only there costs: connections, groups, topics, partitions, and how long a broker that has
-//! them takes to stop and to start.
+//! The cost of idle connections, groups, topics and partitions, and the time to stop and start a broker that has them.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdin, Stdio};
@@ -13,7 +12,7 @@ use super::stats::{cpu_s, resident_mb, short};
 use crate::nodes::{Make, Nodes};
 use crate::sh::Result;
 
-/// How long the processor time of what idles is watched.
+/// How long the idle CPU time is measured.
 const WATCHED: Duration = Duration::from_secs(10);
 const CONNECTIONS: u32 = 5_000;
 const GROUPS: u32 = 1_000;
@@ -23,14 +22,14 @@ const PARTITIONS: [u32; 2] = [5_000, 50_000];
 
 pub(super) const MINUTES: f64 = 20.0;
 
-/// What a broker needs to do nothing.
+/// The resource usage of an idle broker.
 #[derive(Debug, Clone, Copy)]
 struct Rest {
     resident_mb: f64,
     cpu_ms_s: f64,
 }
 
-/// A line of one side: its name, and what is said of it.
+/// One system's table line: its name and its value.
 type Line = (String, String);
 
 /// Measures both, one after the other, and prints a table.
@@ -54,7 +53,7 @@ pub(crate) fn measure(bench: &Bench) -> Result<()> {
     Ok(())
 }
 
-/// Adds one kind after the other to a broker.
+/// Adds each kind of idle resource to a broker, one after the other.
 fn one(bench: &Bench, make: &Make, lines: &mut Vec<Line>) -> Result<()> {
     let nodes = Nodes::start(&bench.home, make, 1)?;
     let mut say = |name: String, said: String| {
@@ -71,7 +70,7 @@ fn one(bench: &Bench, make: &Make, lines: &mut Vec<Line>) -> Result<()> {
     let after = rest(&nodes);
     say(format!("{CONNECTIONS} connections"), each(before, after, CONNECTIONS));
     connections.end()?;
-    // Anew: their memory goes back when it likes, and would be taken off what comes next.
+    // Restart the broker: their memory is freed at an unpredictable time, which would lower the next measurement.
     ops::stop(&nodes)?;
     ops::start(bench, &nodes, "idle", 1)?;
     before = rest(&nodes);
@@ -111,7 +110,7 @@ fn one(bench: &Bench, make: &Make, lines: &mut Vec<Line>) -> Result<()> {
     Ok(())
 }
 
-/// What one of them adds.
+/// The cost that one of `count` resources adds.
 fn each(before: Rest, after: Rest, count: u32) -> String {
     let count = f64::from(count);
     let kb = (after.resident_mb - before.resident_mb) * 1e3 / count;
@@ -137,7 +136,7 @@ fn topics(bench: &Bench, nodes: &Nodes) -> Result<()> {
     load::topic(bench, nodes, &arguments)
 }
 
-/// The load program, while it keeps something there.
+/// The load program, while it holds idle resources open.
 struct Idle {
     process: Child,
     stdin: ChildStdin,

@@ -1,4 +1,4 @@
-//! One run of the load program against one cluster, and what it cost there.
+//! One run of the load program against one cluster, and the brokers' resource usage.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -11,7 +11,7 @@ use super::stats::{cpu_s, forget_peak, machine_s, peak_mb};
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
-/// What the load program says.
+/// The load program's output.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Figures {
     pub(crate) records: u64,
@@ -27,14 +27,14 @@ pub(crate) struct Figures {
     pub(crate) start_p99_ms: Option<f64>,
 }
 
-/// A run.
+/// The results of one run.
 #[derive(Debug, Clone)]
 pub(crate) struct Sample {
     pub(crate) figures: Figures,
     pub(crate) broker_cpu_s: f64,
-    /// The most memory the brokers had meanwhile.
+    /// The brokers' peak memory during the run.
     pub(crate) peak_mb: f64,
-    /// Processors that neither the brokers nor the client used.
+    /// The CPUs used by processes other than the brokers and the client.
     pub(crate) others_cores: f64,
 }
 
@@ -57,8 +57,7 @@ pub(crate) fn program() -> Result<PathBuf> {
     Ok(home.join("release/odeon-versus"))
 }
 
-/// Loads a cluster to the end of the load; with `record`, perf watches the brokers meanwhile and
-/// writes to that file.
+/// Runs a load against a cluster to completion. With `record`, perf profiles the brokers into that file.
 pub(crate) fn run(nodes: &Nodes, load: &mut Command, record: Option<&Path>) -> Result<Sample> {
     let pids = nodes.pids();
     let recorder = record.map(|file| Recorder::start(file, &pids));
@@ -81,7 +80,7 @@ pub(crate) fn run(nodes: &Nodes, load: &mut Command, record: Option<&Path>) -> R
     })
 }
 
-/// The way of a paced record without clients and brokers, for so many seconds of getting warm and of measuring.
+/// Measures a paced record's path without clients and brokers. `seconds` holds the warm-up and measurement durations.
 pub(crate) fn bare(bench: &Bench, seconds: [f64; 2]) -> Result<Sample> {
     let [warm, seconds] = seconds.map(|seconds| seconds.to_string());
     let mut command = Command::new(&bench.load);
@@ -97,7 +96,7 @@ pub(crate) fn bare(bench: &Bench, seconds: [f64; 2]) -> Result<Sample> {
 /// Runs the load program to its end.
 ///
 /// # Errors
-/// It fails, or a record does.
+/// The program fails, or a record is not delivered.
 pub(crate) fn figures(load: &mut Command) -> Result<Figures> {
     let figures: Figures = serde_json::from_slice(&sh::output(load)?)?;
     if figures.failed > 0 || figures.records == 0 {
@@ -106,7 +105,7 @@ pub(crate) fn figures(load: &mut Command) -> Result<Figures> {
     Ok(figures)
 }
 
-/// One of the load program's loads on a cluster's topic, to be told more.
+/// The command that runs a load on a cluster's topic. The caller adds more arguments.
 pub(crate) fn command(bench: &Bench, nodes: &Nodes, load: &str, topic: &str) -> Command {
     let mut command = Command::new(&bench.load);
     command.args([load, "--bootstrap", &nodes.addresses, "--topic", topic]);
@@ -114,7 +113,7 @@ pub(crate) fn command(bench: &Bench, nodes: &Nodes, load: &str, topic: &str) -> 
     command
 }
 
-/// Creates or deletes a topic, on either cluster, through our own command line.
+/// Creates or deletes a topic, on either cluster, with Odeon's CLI.
 pub(crate) fn topic(bench: &Bench, nodes: &Nodes, arguments: &[&str]) -> Result<()> {
     let mut command = Command::new(&bench.odeon);
     command.arg("topic").args(arguments);
@@ -122,13 +121,13 @@ pub(crate) fn topic(bench: &Bench, nodes: &Nodes, arguments: &[&str]) -> Result<
     sh::run(command.stdout(Stdio::null()))
 }
 
-/// Our topic's setting for Kafka's habit.
+/// The Odeon topic setting that matches Kafka's default durability.
 pub(crate) const PAGE_CACHE: &str = "odeon.acks.durability=page-cache";
 
-/// What one request may create in Apache Kafka is bounded.
+/// Apache Kafka limits how much one request may create.
 const CREATED_AT_ONCE: u32 = 5_000;
 
-/// Creates a topic with Kafka's habit: acknowledged from the page cache.
+/// Creates a topic with `page-cache` durability, Kafka's default.
 pub(crate) fn create(
     bench: &Bench,
     nodes: &Nodes,
@@ -152,5 +151,5 @@ pub(crate) fn create(
     Ok(())
 }
 
-/// What creates thousands of partitions takes its time in Apache Kafka.
+/// Apache Kafka is slow to create thousands of partitions.
 pub(crate) const TIMEOUT_S: &str = "300";

@@ -1,10 +1,10 @@
 //! The state of the page cache that a run finds: warm memory to write to, or a topic that is not in it.
 //!
-//! A virtual machine may give free memory back to its host every few seconds. Whoever touches it next pays for
-//! getting it again, six times what the write itself costs, and that would be counted as a broker's time.
-//! Memory that is freed just before a run can be gone in the middle of it, or go to the client's queue.
-//! But only whole blocks are given back, and Linux hands out broken blocks first: so one page of each is held.
-//! Compaction would move these pages together within minutes. It cannot move what a pipe refers to.
+//! A virtual machine may return free memory to its host every few seconds. The next process to touch it pays six times
+//! the cost of the write itself, which would count as a broker's time. Memory that is freed just before a run can be
+//! gone in the middle of it, or go to the client's queue. Only whole blocks are returned, and Linux allocates from
+//! fragmented blocks first, so one page of each block is held. Memory compaction would move these pages together within
+//! minutes, but it cannot move pages that a pipe refers to.
 
 // The benchmark runs only on Linux. Elsewhere it compiles, and says so.
 #![cfg_attr(not(target_os = "linux"), expect(dead_code))]
@@ -20,19 +20,19 @@ use rustix::pipe::{SpliceFlags, fcntl_setpipe_size, splice};
 
 use crate::sh::Result;
 
-/// More than both clusters, a client and a run's records take; a third of what is available where that is less.
+/// More than both clusters, a client and a run's records need. Capped at a third of the available memory.
 const KEPT_BYTES: u64 = 8 << 30;
-/// The least that goes back to a host.
+/// The smallest unit that is returned to the host.
 const BLOCK_BYTES: u64 = 2 << 20;
 const PAGE_BYTES: u64 = 4 << 10;
-/// So many fit into the largest pipe that everybody may have.
+/// The capacity of the largest pipe that an unprivileged user may create.
 const PIPE_PAGES: usize = 256;
-/// What is written ahead of each run.
+/// The bytes written before each run.
 const STEP_BYTES: u64 = 1 << 30;
-/// As the largest batches, so that it takes the pages that they will take.
+/// The size of the largest batches, so that the warm step uses the same pages as they will.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// Free memory that the host has given, and does not get back as long as this lives.
+/// Free memory that cannot be returned to the host until this value is dropped.
 #[derive(Debug)]
 pub(super) struct WarmMemory {
     _held_pages: File,

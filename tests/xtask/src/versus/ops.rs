@@ -1,4 +1,4 @@
-//! What a broker costs beside its rates: to start, to recover, to hold many partitions.
+//! A broker's operational costs: start-up, recovery and many partitions.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -13,13 +13,13 @@ use super::stats::{Spread, resident_mb, short};
 use crate::nodes::{Make, Nodes};
 use crate::sh::Result;
 
-/// Pages are given back and compilers at rest by then.
+/// The time until memory is released and the JIT compiler is idle.
 pub(super) const IDLE: Duration = Duration::from_secs(8);
 const PARTITIONS: u32 = 5_000;
-/// Of 1 KiB: 2 GB.
+/// With 1 KiB per record, this is 2 GB.
 const RECORDS: u32 = 2_000_000;
 
-/// What is measured, its unit, and what is demanded of Odeon's median; Kafka's is only shown.
+/// Each measure, its unit, and the target for Odeon's median. Kafka's figure is only reported.
 const MEASURES: [(&str, &str, Option<f64>); 9] = [
     ("first start to first acknowledgement", "ms", Some(100.0)),
     ("restart to first acknowledgement", "ms", Some(100.0)),
@@ -32,17 +32,17 @@ const MEASURES: [(&str, &str, Option<f64>); 9] = [
     ("5,000 partitions, restart to a record in each", "ms", Some(3000.0)),
 ];
 
-/// How long it takes.
+/// The estimated duration, in minutes.
 pub(super) fn minutes(pairs: usize, shows_kafka: bool) -> f64 {
     2.0 * f64::from(shows_kafka) + 0.4 * rounds(pairs) as f64
 }
 
-/// Of ours; Kafka's figures are only shown, and one round of it takes long.
+/// The number of rounds for Odeon. Kafka's figures are only reported, and each of its rounds is slow.
 fn rounds(pairs: usize) -> usize {
     pairs.min(3)
 }
 
-/// Measures, prints a table, and says how many demands were missed.
+/// Measures, prints a table, and returns the number of missed targets.
 pub(crate) fn measure(bench: &Bench, shows_kafka: bool) -> Result<usize> {
     let [kafka, odeon] = bench.makes();
     let runs = |make: &Make, count: usize| -> Result<Vec<[f64; 9]>> {
@@ -98,7 +98,7 @@ fn one_round(bench: &Bench, make: &Make) -> Result<[f64; 9]> {
     let recovered_ms = start(bench, &nodes, "large", 1)?;
     nodes.stop("KILL")?;
 
-    // In a folder of their own: a sync would wait for what is left of the 2 GB.
+    // These use a separate directory, because an fsync would wait for the rest of the 2 GB.
     drop(nodes);
     let nodes = Nodes::start(&bench.home, make, 1)?;
 
@@ -122,9 +122,9 @@ pub(super) fn start(bench: &Bench, nodes: &Nodes, topic: &str, partitions: u32) 
     Ok((ended - unix) * 1e3)
 }
 
-/// A record in each partition; when the last was acknowledged, in seconds since 1970.
+/// Writes a record to each partition, and returns the time of the last acknowledgement in Unix seconds.
 pub(super) fn first(bench: &Bench, nodes: &Nodes, topic: &str, partitions: u32) -> Result<f64> {
-    // For thousands librdkafka would need longer than the broker.
+    // With thousands of partitions, librdkafka would take longer than the broker.
     let load = if partitions == 1 { "first" } else { "many" };
     let mut first = load::command(bench, nodes, load, topic);
     if partitions > 1 {
@@ -141,7 +141,7 @@ pub(super) fn stop(nodes: &Nodes) -> Result<f64> {
     Ok(millis(began.elapsed()))
 }
 
-/// Blocks that folders and their files take on the disk, in 10^6 bytes.
+/// The disk space that directories and their files occupy, in 10^6 bytes.
 fn used_mb(folders: &[PathBuf]) -> Result<f64> {
     let mut blocks = 0;
     for folder in folders {

@@ -1,4 +1,4 @@
-//! `cargo xtask profile ROW`: where a row's processor time goes, as a flame graph for each of its loads.
+//! `cargo xtask profile ROW`: a flame graph of the CPU time for each of a row's loads.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -6,16 +6,16 @@ use std::process::{Child, Command, Stdio};
 
 use clap::Args;
 
-use super::rival::Rival;
+use super::rival::SystemUnderTest;
 use super::{rows, table};
 use crate::compat;
 use crate::sh::{self, Result};
 
-/// Samples a second: not in step with anything that ticks.
+/// Samples per second, chosen not to coincide with any periodic timer.
 const FREQUENCY: &str = "997";
-/// Of the stack, with each sample: deep enough for a runtime, an actor and a handler.
+/// The stack bytes per sample: enough for a runtime, an actor and a handler.
 const STACK_BYTES: u32 = 16_384;
-/// How many functions are named.
+/// How many functions are listed.
 const TOP: usize = 25;
 
 #[derive(Debug, Args)]
@@ -30,7 +30,7 @@ pub(crate) struct Arguments {
     seconds: f64,
 }
 
-/// perf, watching processes.
+/// A running `perf record`.
 #[derive(Debug)]
 pub(super) struct Recorder {
     perf: Child,
@@ -50,29 +50,29 @@ impl Recorder {
         Ok(Self { perf })
     }
 
-    /// Lets it write the rest.
+    /// Stops perf and waits for it to finish the file.
     pub(super) fn stop(mut self) -> Result<()> {
         odeon_launcher::send_signal(self.perf.id(), "INT");
-        // perf passes the signal on as its own end.
+        // perf exits with the signal that it received.
         self.perf.wait()?;
         Ok(())
     }
 }
 
-/// Runs the row twice, watched the second time.
+/// Runs the row twice, and profiles the second run.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let rows = rows::named(&arguments.row);
     let row = rows.first().copied();
     let row = row.ok_or("no row has that in its name; `versus --list` names them")?;
-    // Not the guided build, in which one function has swallowed many parts.
+    // The PGO build is not used, because it inlines many functions into one.
     let bench = super::prepare(compat::odeon("profiling")?, 1, arguments.seconds, 1.0)?;
     let [kafka, odeon] = bench.makes();
     let make = if arguments.kafka { kafka } else { odeon };
-    let mut rival = Rival::start(&bench, make, row.nodes)?;
+    let mut system = SystemUnderTest::start(&bench, make, row.nodes)?;
     let load = row.load.without_rate();
-    rival.run(row, &load, None, None)?;
+    system.run(row, &load, None, None)?;
     let start = sh::target().join("versus").join(row.name.replace([' ', ','], "-"));
-    let samples = rival.run(row, &load, None, Some(&start))?;
+    let samples = system.run(row, &load, None, Some(&start))?;
     for (sample, (kind, _)) in samples.iter().zip(load.lines()) {
         eprintln!("{kind}, {}: {}", row.name, table::sample(sample));
     }
@@ -82,12 +82,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Where perf writes what it sees of a load.
+/// The path of perf's recording of a load.
 pub(super) fn recording(start: &Path, load: &str) -> PathBuf {
     start.with_added_extension(format!("{load}.perf"))
 }
 
-/// Names the functions that take most by themselves, and draws the flame graph.
+/// Lists the functions with the most self time, and draws the flame graph.
 fn draw(load: &Path, data: &Path, title: &str) -> Result<()> {
     let mut report = Command::new("perf");
     report.args(["report", "--stdio", "--no-children", "--no-inline", "--call-graph", "none"]);

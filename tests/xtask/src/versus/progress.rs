@@ -1,4 +1,4 @@
-//! How long a measurement takes, and how far it is.
+//! Progress reports for a measurement.
 
 use std::fmt::Display;
 use std::time::Instant;
@@ -6,18 +6,18 @@ use std::time::Instant;
 #[derive(Debug)]
 pub(crate) struct Progress {
     began: Instant,
-    /// In all, as it was on a machine with two cores.
+    /// The expected total duration, as measured on a machine with two cores.
     minutes: f64,
 }
 
 impl Progress {
-    /// Begins, and says how long it takes.
+    /// Starts the clock and prints the expected duration.
     pub(crate) fn start(minutes: f64) -> Self {
         eprintln!("this takes about {minutes:.0} min");
         Self { began: Instant::now(), minutes }
     }
 
-    /// Says what comes now, or came out.
+    /// Prints the next step or a result.
     pub(crate) fn say(&self, what: impl Display) {
         let now = self.began.elapsed().as_secs_f64() / 60.0;
         eprintln!("{now:.0} of {:.0} min: {what}", self.minutes.max(now));

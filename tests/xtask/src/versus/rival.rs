@@ -1,4 +1,4 @@
-//! One of the clusters, and a row's run against it.
+//! A system under test, and one run of a row against it.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,26 +12,26 @@ use super::rows::{Batches, Durability, Load, Row};
 use crate::nodes::{Make, Nodes};
 use crate::sh::Result;
 
-/// The topic of each run is new, and soon gone from the disk: the nodes' settings see to that.
+/// How long to wait for a run's topic to be deleted from disk. The nodes are configured to delete promptly.
 const GONE_LIMIT: Duration = Duration::from_secs(60);
 
-/// A flood ends at so many bytes of values, if not by its time. Beyond a GiB the faster broker alone would write to
-/// memory that the warm step has not touched, and close a segment and send it to the disk.
-const FLOOD_BYTES: u32 = 950_000_000;
+/// A peak load ends at this many value bytes, or at its time limit. Beyond a GiB only the faster broker would write to
+/// memory that the warm step has not touched, and would roll and flush a segment.
+const PEAK_LOAD_BYTES: u32 = 950_000_000;
 
 /// A running cluster.
 #[derive(Debug)]
-pub(crate) struct Rival<'a> {
+pub(crate) struct SystemUnderTest<'a> {
     bench: &'a Bench,
     make: Make,
     nodes: Nodes,
     topics: u32,
-    /// How long a producer floods it.
+    /// The duration of a peak load.
     pub(super) seconds: f64,
 }
 
-impl<'a> Rival<'a> {
-    /// Starts so many nodes in a fresh folder.
+impl<'a> SystemUnderTest<'a> {
+    /// Starts `count` nodes in a fresh directory.
     pub(crate) fn start(bench: &'a Bench, make: Make, count: usize) -> Result<Self> {
         let progress = &bench.progress;
         progress.say(format_args!("starting {count} of {}", make.name()));
@@ -66,7 +66,7 @@ impl<'a> Rival<'a> {
         for name in load.names() {
             let mut command = load::command(self.bench, &self.nodes, name, &topic);
             if *name != "consume" {
-                tell(&mut command, load, self.seconds, rate);
+                add_producer_options(&mut command, load, self.seconds, rate);
             } else if let Load::ProduceConsumeCold(_) = load {
                 evict(&self.nodes.folders(&topic)?)?;
             }
@@ -81,8 +81,7 @@ impl<'a> Rival<'a> {
         Ok(samples)
     }
 
-    /// Waits until a deleted topic is off the disks: what is still to be written of it would hold up
-    /// whoever syncs next.
+    /// Waits until a deleted topic is removed from disk, because its dirty pages would stall the next fsync.
     fn await_gone(&self, topic: &str) -> Result<()> {
         odeon_launcher::poll(GONE_LIMIT, || match self.nodes.folders(topic)?.len() {
             0 => Ok(()),
@@ -91,7 +90,7 @@ impl<'a> Rival<'a> {
     }
 }
 
-/// The topic's setting that makes it so.
+/// The topic setting that selects the row's durability.
 fn durability(make: &Make, row: &Row) -> Option<&'static str> {
     match make {
         Make::Kafka(_) => (row.kafka == Durability::Disk).then_some("flush.messages=1"),
@@ -99,9 +98,9 @@ fn durability(make: &Make, row: &Row) -> Option<&'static str> {
     }
 }
 
-/// Tells the load program how to produce.
-fn tell(command: &mut Command, load: &Load, flood: f64, rate: Option<f64>) {
-    let [warm, seconds] = load.seconds(flood).map(|seconds| seconds.to_string());
+/// Adds the producer's options to the load program's command.
+fn add_producer_options(command: &mut Command, load: &Load, peak_seconds: f64, rate: Option<f64>) {
+    let [warm, seconds] = load.seconds(peak_seconds).map(|seconds| seconds.to_string());
     command.args(["--warm", &warm, "--seconds", &seconds]);
     let Some(produce) = load.produce() else {
         return;
@@ -115,6 +114,6 @@ fn tell(command: &mut Command, load: &Load, flood: f64, rate: Option<f64>) {
     }
     match rate {
         Some(rate) => command.args(["--rate", &rate.to_string()]),
-        None => command.args(["--records", &(FLOOD_BYTES / produce.size_bytes).to_string()]),
+        None => command.args(["--records", &(PEAK_LOAD_BYTES / produce.size_bytes).to_string()]),
     };
 }

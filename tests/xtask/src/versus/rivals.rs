@@ -1,53 +1,56 @@
-//! Both clusters, measured in turn.
+//! Measures both clusters in alternating order.
 
 use super::Bench;
 use super::load::{self, Sample};
-use super::rival::Rival;
+use super::rival::SystemUnderTest;
 use super::rows::{Load, Produce, Row};
 use super::stats::Spread;
 use super::table::{self, Line};
 use crate::sh::Result;
 
-/// Kafka is warm when so many runs were no better than the best before them.
+/// Kafka is warmed up after this many runs without a new best rate.
 const WARM_RUNS: usize = 3;
-/// By how much a run has to be better.
+/// The factor by which a run must exceed the best rate.
 const BETTER: f64 = 1.05;
 const WARM_RUNS_LIMIT: usize = 30;
 
-/// The two, Kafka first, and what was measured so far.
+/// Both systems, Kafka first, and the results so far.
 #[derive(Debug)]
-struct Rivals<'a> {
+struct Comparison<'a> {
     bench: &'a Bench,
-    both: [Rival<'a>; 2],
+    both: [SystemUnderTest<'a>; 2],
     lines: Vec<Line>,
 }
 
-/// Starts both, measures the rows and says each on the way.
+/// Starts both clusters, measures the rows and prints each result as it arrives.
 pub(crate) fn measure(bench: &Bench, nodes: usize, rows: &[&Row]) -> Result<Vec<Line>> {
     let [kafka, odeon] = bench.makes();
-    let mut rivals = Rivals {
+    let mut comparison = Comparison {
         bench,
-        both: [Rival::start(bench, kafka, nodes)?, Rival::start(bench, odeon, nodes)?],
+        both: [
+            SystemUnderTest::start(bench, kafka, nodes)?,
+            SystemUnderTest::start(bench, odeon, nodes)?,
+        ],
         lines: Vec::new(),
     };
     if bench.baseline.is_none() {
         bench.progress.say("warming up");
-        rivals.warm_up(rows)?;
+        comparison.warm_up(rows)?;
     }
     eprintln!("{}", table::HEAD);
     for row in rows {
         bench.progress.say(row.name);
-        let from = rivals.lines.len();
-        rivals.row(row)?;
-        for line in &rivals.lines[from..] {
+        let from = comparison.lines.len();
+        comparison.row(row)?;
+        for line in &comparison.lines[from..] {
             eprintln!("{}", table::markdown_line(line));
         }
     }
-    Ok(rivals.lines)
+    Ok(comparison.lines)
 }
 
-impl Rivals<'_> {
-    /// Lets Kafka's compiler see each kind of load. Ours has none.
+impl Comparison<'_> {
+    /// Warms up Kafka's JIT compiler with each kind of load. Odeon needs no warm-up.
     fn warm_up(&mut self, rows: &[&Row]) -> Result<()> {
         let mut produce = Vec::new();
         for row in rows {
@@ -62,14 +65,14 @@ impl Rivals<'_> {
         if let Some(row) = latency {
             self.both[0].run(row, &row.load, None, None)?;
         }
-        // Last: a new kind of load makes it throw compiled code away.
+        // This runs last, because a new kind of load makes the JVM discard compiled code.
         let first = rows.iter().find_map(|row| Some((row, row.load.produce()?)));
         first.map_or(Ok(()), |(row, load)| self.warm_kafka(row, load))
     }
 
-    /// Loads Kafka until it gets no faster: three nodes need minutes of two processors to compile.
+    /// Loads Kafka until its rate stops rising: three nodes need minutes on two CPUs for JIT compilation.
     fn warm_kafka(&mut self, row: &Row, load: Produce) -> Result<()> {
-        // In short runs, what it gains from one to the next is less than the noise.
+        // The gain between two short runs is less than the noise.
         let seconds = self.both[0].seconds;
         self.both[0].seconds *= 2.0 * row.nodes as f64;
         let mut best = 0.0;
@@ -100,10 +103,10 @@ impl Rivals<'_> {
         let has_floor = row.has_floor() && self.bench.baseline.is_none();
         for pair in 0..self.bench.pairs {
             let mut both = [Vec::new(), Vec::new()];
-            // Who is first changes: what one leaves behind hits both.
-            for turn in 0..2 {
-                let rival = (pair + turn) % 2;
-                both[rival] = self.both[rival].run(row, &row.load, rate, None)?;
+            // The order alternates, so that the after-effects of a run affect both systems equally.
+            for step in 0..2 {
+                let system = (pair + step) % 2;
+                both[system] = self.both[system].run(row, &row.load, rate, None)?;
             }
             if has_floor {
                 let floor = load::bare(self.bench, row.load.seconds(self.bench.seconds))?;
@@ -139,7 +142,7 @@ impl Rivals<'_> {
         Ok(())
     }
 
-    /// Records a second that Kafka took of these producers.
+    /// Kafka's peak rate with these producers, in records per second.
     fn kafkas_rate(&mut self, row: &Row, produce: Produce) -> Result<f64> {
         let rate = |sample: &Sample| sample.figures.records as f64 / sample.figures.seconds;
         let measured = self.lines.iter().find(|line| {

@@ -1,18 +1,18 @@
-//! What is measured, and what is demanded of it.
+//! The peak loads and their targets.
 
 use super::gate::{Limit, Metric};
 
-/// Something measured on both clusters.
+/// A load that is measured on both clusters.
 #[derive(Debug)]
 pub(crate) struct Row {
     pub(crate) name: &'static str,
-    /// Of each cluster; every partition has a replica on each.
+    /// The size of each cluster. Every partition has a replica on each node.
     pub(crate) nodes: usize,
-    /// When `acks=all` is answered.
+    /// When a write with `acks=all` is acknowledged.
     pub(crate) kafka: Durability,
     pub(crate) odeon: Durability,
     pub(crate) load: Load,
-    /// In the order of `Load::lines`: none, if they are only shown.
+    /// The targets, in the order of `Load::lines`. Empty if the figures are only reported.
     pub(crate) limits: &'static [&'static [Limit]],
 }
 
@@ -27,11 +27,11 @@ pub(crate) enum Durability {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Load {
-    /// As fast as it goes.
+    /// Produces at the peak rate.
     Produce(Produce),
-    /// The same, then all of it read by one consumer.
+    /// Produces at the peak rate, then reads everything with one consumer.
     ProduceConsume(Produce),
-    /// The same with nothing of it left in the page cache.
+    /// As `ProduceConsume`, but evicts the topic from the page cache before reading.
     ProduceConsumeCold(Produce),
     /// At half the rate that Kafka reached in the row with the same producers.
     AtHalf(Produce),
@@ -39,7 +39,7 @@ pub(crate) enum Load {
     Latency,
 }
 
-/// How producers produce.
+/// The producers' configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Produce {
     pub(crate) clients: u32,
@@ -59,7 +59,7 @@ pub(crate) enum Batches {
 }
 
 impl Load {
-    /// Its producers, if it is about them.
+    /// The producers' configuration, except for the latency load.
     pub(crate) fn produce(&self) -> Option<Produce> {
         match self {
             Self::Produce(produce)
@@ -70,7 +70,7 @@ impl Load {
         }
     }
 
-    /// The same as fast as it goes.
+    /// The same load without a rate limit.
     pub(crate) fn without_rate(self) -> Self {
         match self {
             Self::AtHalf(produce) => Self::Produce(produce),
@@ -78,21 +78,21 @@ impl Load {
         }
     }
 
-    /// For how many seconds it gets warm, and is measured then on the same connections; `flood` is what
-    /// suffices where nothing is paced.
-    pub(crate) fn seconds(&self, flood: f64) -> [f64; 2] {
+    /// The warm-up and measurement durations, in seconds; both phases use the same connections. `peak_seconds` is the
+    /// duration of a load without a rate limit.
+    pub(crate) fn seconds(&self, peak_seconds: f64) -> [f64; 2] {
         match self {
             Self::Produce(_) | Self::ProduceConsume(_) | Self::ProduceConsumeCold(_) => {
-                [0.0, flood]
+                [0.0, peak_seconds]
             }
-            // What a rate shows takes longer than what a flood shows.
-            Self::AtHalf(_) => [2.0, flood * 4.0],
+            // A steady load needs a longer measurement than a peak load.
+            Self::AtHalf(_) => [2.0, peak_seconds * 4.0],
             // 20 s by default: its p99 is then of 200 records, and Kafka collects garbage every few seconds.
-            Self::Latency => [2.0, (flood * 13.0).ceil()],
+            Self::Latency => [2.0, (peak_seconds * 13.0).ceil()],
         }
     }
 
-    /// What the load program calls them, in the order of `lines`.
+    /// The load program's subcommands, in the order of `lines`.
     pub(crate) fn names(&self) -> &'static [&'static str] {
         match self {
             Self::Produce(_) | Self::AtHalf(_) => &["produce"],
@@ -101,7 +101,7 @@ impl Load {
         }
     }
 
-    /// What it is called in the table, and whether its rate says something.
+    /// The name of each table line, and whether its rate is meaningful.
     pub(crate) fn lines(&self) -> &'static [(&'static str, bool)] {
         match self {
             Self::Produce(_) => &[("produce", true)],
@@ -115,25 +115,25 @@ impl Load {
 }
 
 impl Row {
-    pub(crate) fn is_judged(&self) -> bool {
+    pub(crate) fn has_targets(&self) -> bool {
         !self.limits.is_empty()
     }
 
-    /// Whether the machine's own share is measured beside it: of a latency that is judged, that may be most.
+    /// Whether the machine's own latency is measured too. It may account for most of a latency that has a target.
     pub(crate) fn has_floor(&self) -> bool {
-        matches!(self.load, Load::Latency) && self.is_judged()
+        matches!(self.load, Load::Latency) && self.has_targets()
     }
 
-    /// How long it takes, warming up included.
-    pub(crate) fn minutes(&self, pairs: usize, flood: f64) -> f64 {
-        let [warm, seconds] = self.load.seconds(flood);
+    /// The estimated duration in minutes, including the warm-up.
+    pub(crate) fn minutes(&self, pairs: usize, peak_seconds: f64) -> f64 {
+        let [warm, seconds] = self.load.seconds(peak_seconds);
         let run = warm + seconds + AROUND_SECONDS;
-        let turns = if self.has_floor() { 3.0 } else { 2.0 };
-        (pairs + 1) as f64 * turns * run / 60.0
+        let runs = if self.has_floor() { 3.0 } else { 2.0 };
+        (pairs + 1) as f64 * runs * run / 60.0
     }
 }
 
-/// The row of that name, or all that have it in theirs.
+/// The row with exactly this name, or else all rows whose names contain it.
 pub(crate) fn named(part: &str) -> Vec<&'static Row> {
     let exact: Vec<_> = ROWS.iter().filter(|row| row.name == part).collect();
     if !exact.is_empty() {
@@ -142,7 +142,7 @@ pub(crate) fn named(part: &str) -> Vec<&'static Row> {
     ROWS.iter().filter(|row| row.name.contains(part)).collect()
 }
 
-/// What a run takes beside its load: a topic comes and goes, and memory is warmed.
+/// The overhead of a run: creating and deleting a topic, and warming memory.
 const AROUND_SECONDS: f64 = 3.0;
 
 const ONE: Produce = Produce {
@@ -159,7 +159,7 @@ const SMALL_KIB: Produce = Produce { size_bytes: 1024, ..SMALL };
 const WIDE: Produce = Produce { partitions: 12, ..SMALL };
 const WIDE_KIB: Produce = Produce { partitions: 12, ..SMALL_KIB };
 
-/// Kafka's habit on both sides.
+/// A row with `page-cache` durability, Kafka's default, on both systems.
 const fn row(name: &'static str, load: Load, limits: &'static [&'static [Limit]]) -> Row {
     Row { name, nodes: 1, kafka: Durability::PageCache, odeon: Durability::PageCache, load, limits }
 }
@@ -181,7 +181,7 @@ const READ_CPU: Limit = Limit::AtMost(Metric::Cpu, 0.75);
 const LARGE: &[Limit] = &[NOT_BELOW, SMALL_CPU];
 const PRODUCED: &[Limit] = &[NOT_BELOW, HALF_CPU];
 const READ: &[Limit] = &[NOT_BELOW, READ_CPU];
-/// Reported, not judged.
+/// Reported without a target.
 const SHOWN: &[Limit] = &[];
 
 use Durability::{Disk, PageCache};
@@ -227,7 +227,7 @@ const ROWS: &[Row] = &[
         ),
         Disk,
     ),
-    // Only shown: the rest of the matrix.
+    // The rest of the matrix has no targets.
     row("1 KiB, 64K, 12 partitions, cold", Load::ProduceConsumeCold(WIDE_KIB), &[]),
     row("100 B, acks=1", Write(Produce { acks: "1", ..ONE }), &[]),
     row("1 KiB, acks=1", Write(Produce { acks: "1", ..KIB }), &[]),

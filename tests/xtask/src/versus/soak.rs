@@ -1,7 +1,7 @@
-//! An hour of one of our nodes at half of what it bears: latencies and memory over time, while
-//! segments roll, retention deletes, and for a third of the time a slow consumer reads what is cold.
+//! A soak test of one Odeon node at half of its peak rate: latency and memory over time, while segments roll, retention
+//! deletes them, and for a third of the time a slow consumer reads cold data.
 //!
-//! What the disk takes for a request stands beside them: a shared one has bad minutes of its own.
+//! The disk's request latency is shown too, because a shared disk has slow periods of its own.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -20,29 +20,29 @@ const PARTITIONS: u32 = 12;
 const CONFIGS: [&str; 3] =
     ["segment.bytes=134217728", "retention.bytes=2147483648", load::PAGE_CACHE];
 const SIZE_BYTES: &str = "1024";
-/// Of a producer as most are set.
+/// A typical producer configuration.
 const SETTINGS: [&str; 4] = ["-X", "linger.ms=5", "-X", "batch.size=65536"];
-/// How long the most it bears is looked for.
+/// How long the peak rate is measured.
 const MOST_SECONDS: f64 = 60.0;
-/// That, and starting.
+/// The additional time for start-up and for measuring the peak rate.
 pub(super) const MORE_MINUTES: f64 = 1.2;
 const SPAN_SECONDS: f64 = 10.0;
-/// What the slow consumer takes, in MB a second.
+/// The slow consumer's rate, in MB per second.
 const SLOW_MB: &str = "20";
 
-/// Ten seconds.
+/// The figures of a ten-second interval.
 #[derive(Debug, Clone)]
 struct Span {
     figures: Figures,
     resident_mb: f64,
     cores: f64,
-    /// What the disk took for a request, on average.
+    /// The disk's mean request latency.
     disk_ms: Option<f64>,
-    /// Whether somebody reads cold data.
+    /// Whether the slow consumer is reading cold data.
     reads: bool,
 }
 
-/// Runs it, prints a table of its thirds, and leaves a picture.
+/// Runs the soak test, prints a table of its thirds, and writes a chart.
 pub(crate) fn run(bench: &Bench, minutes: f64) -> Result<()> {
     let nodes = Nodes::start(&bench.home, &Make::Odeon(bench.odeon.clone()), 1)?;
     let partitions = PARTITIONS.to_string();
@@ -53,7 +53,7 @@ pub(crate) fn run(bench: &Bench, minutes: f64) -> Result<()> {
     let most = most.records as f64 / most.seconds;
     let progress = &bench.progress;
     progress.say(format_args!("{} records/s at most", short(most)));
-    // Anew, so that retention starts within the run.
+    // Recreate the topic, so that retention begins within the run.
     load::topic(bench, &nodes, &["delete", TOPIC])?;
     load::topic(bench, &nodes, &create)?;
     let spans = load_for(bench, &nodes, minutes * 60.0, most / 2.0)?;
@@ -90,7 +90,7 @@ fn load_for(bench: &Bench, nodes: &Nodes, seconds: f64, rate: f64) -> Result<Vec
     let mut disk = DiskWork::of(&bench.home);
     for line in BufReader::new(said).lines() {
         let figures: Figures = serde_json::from_str(&line?)?;
-        // The last line is of the whole run, and the only one with the client's time: a stall makes spans long too.
+        // Only the last line, which covers the whole run, has the client's CPU time. A stall makes spans long too.
         if figures.client_cpu_s > 0.0 {
             break;
         }
@@ -113,7 +113,7 @@ fn load_for(bench: &Bench, nodes: &Nodes, seconds: f64, rate: f64) -> Result<Vec
             let mut consume = load::command(bench, nodes, "consume", TOPIC);
             consume.args(["--seconds", &(seconds / 3.0).to_string()]);
             consume.args(["--rate", SLOW_MB, "-X", "auto.offset.reset=earliest"]);
-            // Retention overtakes it all the time, and librdkafka would say so each time.
+            // Retention overtakes the consumer constantly, and librdkafka would log it each time.
             consume.args(["-X", "log_level=3"]);
             reader = Some(consume.stdout(Stdio::piped()).spawn()?);
         }
@@ -130,7 +130,7 @@ fn load_for(bench: &Bench, nodes: &Nodes, seconds: f64, rate: f64) -> Result<Vec
 
 type Of = fn(&Span) -> f64;
 
-/// What a span says, in the order of the table.
+/// A span's figures, in table order.
 const FIGURES: [Of; 7] = [
     |span| span.figures.size_bytes as f64 / 1e6 / span.figures.seconds,
     |span| span.figures.p50_ms.unwrap_or(f64::NAN),
@@ -155,7 +155,7 @@ fn line_of(span: &Span) -> String {
     cells.join(", ")
 }
 
-/// Leaves the run as a picture.
+/// Writes a chart of the run.
 fn draw(bench: &Bench, spans: &[Span]) -> Result<()> {
     let mut at = 0.0;
     let points = spans.iter().map(|span| {
@@ -168,5 +168,5 @@ fn draw(bench: &Bench, spans: &[Span]) -> Result<()> {
             "reads": span.reads,
         })
     });
-    super::picture(bench, "soak", &Value::from_iter(points))
+    super::write_chart(bench, "soak", &Value::from_iter(points))
 }

@@ -16,7 +16,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// None of nothing.
+    /// Returns `None` if there are no values.
     pub(crate) fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut values: Vec<f64> = values.into_iter().collect();
         values.sort_by(f64::total_cmp);
@@ -37,7 +37,7 @@ impl fmt::Display for Spread {
     }
 }
 
-/// Three digits that count.
+/// Formats a value with three significant digits.
 pub(crate) fn short(value: f64) -> String {
     match value.abs() {
         0.0 => "0".to_owned(),
@@ -88,14 +88,14 @@ pub(crate) fn peak_mb(pids: &[u32]) -> f64 {
     peak.sum::<u64>() as f64 * 1024.0 / 1e6
 }
 
-/// Has peaks count from now on; where the kernel does not do that, they count from a process's start.
+/// Resets the peak memory. If the kernel does not support that, peaks count from a process's start.
 pub(crate) fn forget_peak(pids: &[u32]) {
     for pid in pids {
         let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
     }
 }
 
-/// What the whole machine has spent so far, idling and waiting left out.
+/// The machine's total CPU time so far, excluding idle and I/O wait.
 pub(crate) fn machine_s() -> f64 {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     let fields = stat.lines().next().unwrap_or_default().split_whitespace();
@@ -105,7 +105,7 @@ pub(crate) fn machine_s() -> f64 {
     busy.iter().sum::<f64>() / TICKS_PER_SECOND
 }
 
-/// The reads and writes that a disk has answered so far.
+/// The reads and writes that a disk has completed so far.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DiskWork {
     requests: f64,
@@ -113,7 +113,7 @@ pub(crate) struct DiskWork {
 }
 
 impl DiskWork {
-    /// Of the disk that holds `path`; none where no single device does.
+    /// Reads the counters of the disk that holds `path`. Returns `None` if no single device holds it.
     pub(crate) fn of(path: &Path) -> Option<Self> {
         let device = path.metadata().ok()?.dev();
         let device = device as rustix::fs::Dev;
@@ -124,7 +124,7 @@ impl DiskWork {
         Some(Self { requests: field(0)? + field(4)?, waited_ms: field(3)? + field(7)? })
     }
 
-    /// What a request took on average since then, in ms.
+    /// The mean request latency since `before`, in ms.
     pub(crate) fn mean_ms_since(self, before: Self) -> Option<f64> {
         let requests = self.requests - before.requests;
         (requests > 0.0).then(|| (self.waited_ms - before.waited_ms) / requests)

@@ -13,14 +13,14 @@ pub(crate) struct Line {
     pub(crate) name: String,
     pub(crate) nodes: usize,
     pub(crate) load: Load,
-    /// Whether the rate is theirs and not the load's.
+    /// Whether the rate is limited by the brokers rather than set by the load.
     pub(crate) has_rate: bool,
     pub(crate) pairs: Vec<[Sample; 2]>,
     pub(crate) limits: &'static [Limit],
 }
 
 impl Line {
-    /// Ours in terms of Kafka's, pair by pair.
+    /// The ratio of Odeon's figure to Kafka's, per pair.
     pub(crate) fn ratio(&self, metric: Metric) -> Option<Spread> {
         let ratios = self.pairs.iter().map(|[kafka, odeon]| {
             let (kafka, odeon) = (metric.of(kafka)?, metric.of(odeon)?);
@@ -29,8 +29,8 @@ impl Line {
         Spread::of(ratios.collect::<Option<Vec<f64>>>()?)
     }
 
-    fn of(&self, metric: Metric, rival: usize) -> Option<Spread> {
-        let values = self.pairs.iter().map(|pair| metric.of(&pair[rival]));
+    fn of(&self, metric: Metric, system: usize) -> Option<Spread> {
+        let values = self.pairs.iter().map(|pair| metric.of(&pair[system]));
         Spread::of(values.collect::<Option<Vec<f64>>>()?)
     }
 }
@@ -88,7 +88,7 @@ pub(crate) fn json(lines: &[Line]) -> Value {
     Value::from_iter(lines)
 }
 
-/// A run by itself.
+/// Formats a single run.
 pub(crate) fn sample(sample: &Sample) -> String {
     let figures = Metric::ALL.iter().filter_map(|metric| {
         let figure = metric.of(sample)?;
