@@ -21,6 +21,7 @@ use crate::nodes::Make;
 use crate::sh::{self, Result};
 
 mod clients;
+mod comparison;
 mod curves;
 pub(crate) mod dist;
 mod gate;
@@ -31,13 +32,12 @@ mod namespace;
 mod ops;
 pub(crate) mod profile;
 mod progress;
-mod rival;
-mod rivals;
 mod rows;
 mod scale;
 mod service;
 mod soak;
 mod stats;
+mod system_under_test;
 mod table;
 mod tls;
 
@@ -306,7 +306,7 @@ fn measure(arguments: &Arguments, bench: &Bench, rows: &[&Row]) -> Result<usize>
         let rows = rows.iter().copied().filter(|row| row.nodes == nodes);
         let rows: Vec<&Row> = rows.collect();
         if !rows.is_empty() {
-            lines.extend(rivals::measure(bench, nodes, &rows)?);
+            lines.extend(comparison::measure(bench, nodes, &rows)?);
         }
     }
     if !lines.is_empty() {

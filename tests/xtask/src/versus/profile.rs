@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use clap::Args;
 
-use super::rival::SystemUnderTest;
+use super::system_under_test::SystemUnderTest;
 use super::{rows, table};
 use crate::compat;
 use crate::sh::{self, Result};

@@ -2,9 +2,9 @@
 
 use super::Bench;
 use super::load::{self, Sample};
-use super::rival::SystemUnderTest;
 use super::rows::{Load, Produce, Row};
 use super::stats::Spread;
+use super::system_under_test::SystemUnderTest;
 use super::table::{self, Line};
 use crate::sh::Result;
 
