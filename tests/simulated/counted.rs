@@ -154,6 +154,6 @@ impl Client {
             }
             clock.sleep(Duration::from_millis(5)).await;
         }
-        panic!("nobody leads");
+        panic!("no node is the leader");
     }
 }

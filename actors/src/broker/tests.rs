@@ -113,9 +113,9 @@ fn leader_and_follower_swap_roles_and_a_partition_without_leader_is_followed() {
     assert_eq!(actions(NODE, &before, &after), [lead]);
     let follow = Action::Follow(which(), held(&after));
     assert_eq!(actions(2, &before, &after), [follow]);
-    let nobody = apply(&after, vec![change(-1, &[1])]);
-    let follow = Action::Follow(which(), held(&nobody));
-    assert_eq!(actions(NODE, &after, &nobody), [follow]);
+    let leaderless = apply(&after, vec![change(-1, &[1])]);
+    let follow = Action::Follow(which(), held(&leaderless));
+    assert_eq!(actions(NODE, &after, &leaderless), [follow]);
 }
 
 #[test]

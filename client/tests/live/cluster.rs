@@ -129,7 +129,7 @@ async fn positions_are_found_by_place_and_time() {
         ..Default::default()
     });
     consumer.assign([(TopicPartition::new(name.as_str(), 0), Start::At(1_000))]);
-    assert_eq!(read(&mut consumer, 10).await[0].offset, 0, "a position outside starts anew");
+    assert_eq!(read(&mut consumer, 10).await[0].offset, 0, "an out-of-range position is reset");
     client.admin().delete_topics(&[&name]).await.unwrap();
 }
 

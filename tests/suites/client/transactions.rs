@@ -430,7 +430,7 @@ async fn an_open_transaction_blocks_only_the_partitions_of_its_offsets() {
         let record = record(&topic, kept.partition, "x");
         source.send(record).await.unwrap();
         assert_eq!(next_of(&mut stays, kept).await, 0);
-        assert_eq!(stays.position(gone), None, "nobody can say yet");
+        assert_eq!(stays.position(gone), None, "the position is not known yet");
         open.commit().await.unwrap();
         assert_eq!(next_of(&mut stays, gone).await, 1);
     }

@@ -18,7 +18,7 @@ fn partition(cluster: &TestCluster, node: i32) -> Arc<PartitionImage> {
 
 async fn all_in_sync(cluster: &TestCluster, count: usize) {
     cluster
-        .until("so many replicas are in sync", |image| {
+        .until("the ISR has the expected size", |image| {
             let partition = image.partition("orders", 0);
             partition.is_some_and(|partition| partition.isr.len() == count)
         })
@@ -35,7 +35,7 @@ fn a_leader_that_keeps_failing_resigns() {
         let mut kills = 0;
         while orders.leader(0).await == leader {
             kills += u32::from(kill(&cluster, leader, LEADER).await);
-            assert!(kills < 50, "it leads for ever");
+            assert!(kills < 50, "the leader never changes");
             cluster.clock().sleep(Duration::from_millis(1)).await;
         }
         assert!(kills > 3, "a few restarts are bad luck: {kills}");

@@ -246,7 +246,7 @@ impl Chaos {
             Pause => self.cluster.node(victim).signal("CONT"),
             CutOff | Mute | Apart => {
                 let network = self.cluster.network();
-                network.heal().expect("links can be mended");
+                network.heal().expect("links can be healed");
             }
             Full => self.cluster.node(victim).free_disk(),
             Kill | Stop | Blackout | Storm => {}

@@ -97,7 +97,7 @@ async fn a_restart_fences_requests_with_the_previous_leader_epoch() {
     assert_eq!((leader.leader_id, leader.leader_epoch), (1, new));
     let ahead = fetch(&mut connection, id, position(0, new + 1, -1)).await;
     assert_eq!(ErrorCode::from_code(ahead.error_code), ErrorCode::UnknownLeaderEpoch);
-    assert_eq!(ahead.current_leader.leader_id, -1, "nobody to go to");
+    assert_eq!(ahead.current_leader.leader_id, -1, "no leader to redirect to");
     assert_eq!(fetch(&mut connection, id, position(0, new, -1)).await.error_code, 0);
 
     assert_eq!(latest(&mut connection, old).await, (ErrorCode::FencedLeaderEpoch, -1));

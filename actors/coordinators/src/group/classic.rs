@@ -6,7 +6,7 @@
 //!            first join            all joined, or time is up        leader's assignment
 //!   Empty ----------------> Preparing ---------------> Completing ----------------> Stable
 //!     ^                      |  ^  ^                      |                           |
-//!     '--- nobody joined ----'  |  '-- join, leave, expiry, sync time-out ------------'
+//!     '-- no member joined --'  |  '-- join, leave, expiry, sync time-out ------------'
 //! ```
 //!
 //! A JoinGroup is parked until its generation begins, and a SyncGroup until the leader's assignment arrives. Every

@@ -51,7 +51,7 @@ fn clean(bed: &Bed, log: &Log) -> Option<Cleaned> {
             match cleaning.step().unwrap() {
                 CleaningStep::Went(_) => {}
                 CleaningStep::Done(done) => break done,
-                CleaningStep::Overtaken => panic!("nobody else was there"),
+                CleaningStep::Overtaken => panic!("nothing else changed the log"),
             }
         };
         first.get_or_insert(done);

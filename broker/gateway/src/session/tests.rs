@@ -140,7 +140,7 @@ fn a_session_has_no_more_partitions_than_exist() {
     assert_eq!(plan(request(id, 1, many("a", 3))).unwrap().size(), 3);
     let grown = plan(request(id, 2, many("b", 1)));
     assert_eq!(grown.unwrap_err(), ErrorCode::FetchSessionIdNotFound);
-    assert_eq!((cache.len(), cache.partitions()), (0, 0), "the client starts anew");
+    assert_eq!((cache.len(), cache.partitions()), (0, 0), "the client starts a new session");
 }
 
 #[test]

@@ -137,7 +137,7 @@ fn check(before: &MetadataImage, after: &MetadataImage, elr: bool) {
                 assert!(!after.broker(now.leader).unwrap().fenced, "the leader lives: {name}");
             } else {
                 let live = |id: &i32| after.is_active(*id);
-                assert!(!now.isr.iter().chain(&now.elr).any(live), "nobody could lead: {name}");
+                assert!(!now.isr.iter().chain(&now.elr).any(live), "no replica could lead: {name}");
             }
             let Some(was) = before.partition_by_id(topic.id, *index) else {
                 continue;

@@ -59,13 +59,13 @@ fn a_replica_is_removed_only_when_all_added_ones_are_in_sync() {
     let mut cluster = Cluster::of(5);
     cluster.create_on("t", &[1, 2]);
     reassign(&mut cluster, Some(&[3, 4]), true).unwrap();
-    let under_way = vec![3, 4, 1, 2];
-    assert_eq!(shape(&cluster), (under_way.clone(), vec![3, 4], vec![1, 2], vec![1, 2], 1));
+    let in_progress = vec![3, 4, 1, 2];
+    assert_eq!(shape(&cluster), (in_progress.clone(), vec![3, 4], vec![1, 2], vec![1, 2], 1));
     let p = partition(&cluster);
     let directory = |id: NodeId| Uuid([100 + id as u8; 16]);
-    assert_eq!(p.directories, under_way.iter().copied().map(directory).collect::<Vec<_>>());
+    assert_eq!(p.directories, in_progress.iter().copied().map(directory).collect::<Vec<_>>());
     assert_eq!(isr(&mut cluster, &[1, 2, 3]).unwrap().isr, [1, 2, 3]);
-    assert_eq!(shape(&cluster).0, under_way);
+    assert_eq!(shape(&cluster).0, in_progress);
     // The last new replica joins the ISR, which removes the old replicas and their leader.
     assert_eq!(isr(&mut cluster, &[1, 2, 3, 4]), Err(ErrorCode::NewLeaderElected));
     assert_eq!(shape(&cluster), (vec![3, 4], vec![], vec![], vec![3, 4], 3));

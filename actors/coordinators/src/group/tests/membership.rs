@@ -103,7 +103,7 @@ fn a_pending_member_can_leave() {
     let id = harness.join_now(new_style()).member_id;
     assert_eq!(harness.leave(&id, None), ErrorCode::None);
     assert_eq!(harness.join_now(rejoin(&id)).error, ErrorCode::UnknownMemberId);
-    assert_eq!(harness.state(), GroupState::Stable, "nobody else noticed");
+    assert_eq!(harness.state(), GroupState::Stable, "the other members are unaffected");
 }
 
 #[test]

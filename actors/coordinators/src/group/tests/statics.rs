@@ -61,7 +61,7 @@ fn a_static_leader_that_rejoins_skips_the_assignment() {
         let leads = reply.leader == reply.member_id;
         assert_eq!((reply.skip_assignment, leads, reply.members.len()), wanted);
         if !leads {
-            assert_eq!(reply.leader, leader.1, "the id of before, so that nobody leads");
+            assert_eq!(reply.leader, leader.1, "the previous id, so that no member leads");
         }
         assert_eq!(harness.sync_now(sync(&reply.member_id, 1)).assignment, share_of(leader.0));
     }

@@ -25,7 +25,7 @@ fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
         assert_eq!(harness.add(old, &[2]), Err(ErrorCode::ProducerFenced));
         assert_eq!(harness.end(old, true), Err(ErrorCode::ProducerFenced));
         let new = harness.take_over();
-        assert!(new.epoch > markers.epoch, "nobody has the epoch of the markers");
+        assert!(new.epoch > markers.epoch, "no producer has the epoch of the markers");
         assert_eq!(harness.end(old, true), Err(ErrorCode::ProducerFenced));
         harness.add(new, &[0]).unwrap();
     }

@@ -50,18 +50,14 @@ fn run(version: TransactionVersion, steps: Vec<Step>) {
             Step::Renew(back) => given.extend(harness.init(Some(who(back)))),
             Step::Add(back, partition) => {
                 if harness.add(who(back), &[partition]).is_ok() {
-                    assert_eq!(who(back), newest, "a producer that was shut out added a partition");
+                    assert_eq!(who(back), newest, "a fenced producer added a partition");
                 }
             }
             Step::End(back, commit) => {
                 let before = harness.endings.len();
                 let ended = harness.end(who(back), commit);
                 if harness.endings.len() > before {
-                    assert_eq!(
-                        who(back),
-                        newest,
-                        "a producer that was shut out ended a transaction"
-                    );
+                    assert_eq!(who(back), newest, "a fenced producer ended a transaction");
                 }
                 if let (Ok(next), TransactionVersion::EpochBump) = (ended, version) {
                     given.push(next);

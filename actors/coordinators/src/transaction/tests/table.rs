@@ -165,9 +165,9 @@ fn init_producer_id_matches_kafka_in_each_state() {
 #[test]
 fn invalid_requests_are_rejected() {
     let mut harness = Harness::new(TransactionVersion::EpochBump);
-    let nobody = Producer::new(1, 0);
-    assert_eq!(harness.add(nobody, &[0]), Err(InvalidProducerIdMapping));
-    assert_eq!(harness.end(nobody, true), Err(InvalidProducerIdMapping));
+    let unknown_producer = Producer::new(1, 0);
+    assert_eq!(harness.add(unknown_producer, &[0]), Err(InvalidProducerIdMapping));
+    assert_eq!(harness.end(unknown_producer, true), Err(InvalidProducerIdMapping));
     for (id, timeout_ms, wanted) in [
         ("", 1, InvalidRequest),
         (&*"i".repeat(40_000), 1, InvalidRequest),

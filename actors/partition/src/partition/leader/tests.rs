@@ -234,18 +234,18 @@ fn a_durable_write_is_acknowledged_by_the_slowest_in_sync_disk() {
 #[test]
 fn a_lagging_follower_holds_the_watermark_until_its_removal_is_accepted() {
     let mut state = three(Durability::PageCache, &[1, 2, 3]);
-    let nobody = |_, _| false;
+    let no_replica = |_, _| false;
     state.report(2, at(0, 0), NOW);
     state.report(3, at(0, 0), NOW);
     state.written(10, NOW);
     state.wait(9, 9);
     state.report(2, at(10, 10), NOW);
-    assert_eq!(wanted(&mut state, NOW + LAG, nobody), None);
+    assert_eq!(wanted(&mut state, NOW + LAG, no_replica), None);
     assert!(state.has_lagging_member());
     let late = NOW + LAG + Duration::from_millis(1);
-    assert_eq!(wanted(&mut state, late, nobody), Some(vec![(1, -1), (2, 7)]));
+    assert_eq!(wanted(&mut state, late, no_replica), Some(vec![(1, -1), (2, 7)]));
     assert!(answered(&mut state).is_empty(), "it may still be in the ISR");
-    assert_eq!(wanted(&mut state, late, nobody), None, "one alteration at a time");
+    assert_eq!(wanted(&mut state, late, no_replica), None, "one alteration at a time");
     state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
     assert_eq!(answered(&mut state), [9]);
 }
@@ -386,13 +386,13 @@ fn a_restarted_leader_counts_all_replicas_until_earlier_alterations_are_settled(
     state.synced(10);
     state.report(2, at(10, 10), NOW);
     assert!(answered(&mut state).is_empty(), "3 may be in sync");
-    let nobody = |_, _| false;
-    let asked = state.check_isr(LAG, NOW, LogHealth::Healthy, nobody).request;
+    let no_replica = |_, _| false;
+    let asked = state.check_isr(LAG, NOW, LogHealth::Healthy, no_replica).request;
     let asked = asked.expect("it requests the current ISR");
     assert_eq!((asked.isr, asked.lost), (vec![(1, -1), (2, 7)], vec![]));
     state.isr_settled();
     assert_eq!(answered(&mut state), [9]);
-    assert_eq!(state.check_isr(LAG, NOW, LogHealth::Healthy, nobody).request, None);
+    assert_eq!(state.check_isr(LAG, NOW, LogHealth::Healthy, no_replica).request, None);
 }
 
 #[test]
@@ -404,8 +404,8 @@ fn a_leader_with_a_full_disk_resigns_if_enough_others_are_in_sync() {
     let asked = asked.expect("others are in sync");
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7), (3, 7)], vec![1]));
     state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
-    let nobody = |_, _| false;
-    let asked = state.check_isr(LAG, NOW, LogHealth::Full, nobody).request;
+    let no_replica = |_, _| false;
+    let asked = state.check_isr(LAG, NOW, LogHealth::Full, no_replica).request;
     assert_eq!(asked, None, "one alone is below min.insync.replicas");
 }
 
@@ -427,7 +427,7 @@ fn a_replica_that_lacks_committed_records_is_lost_and_a_corrupt_leader_resigns()
     let asked = state.check_isr(LAG, NOW, LogHealth::Corrupt, |_, _| true).request.unwrap();
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7)], vec![1]));
     state.set_replicas(&partition(&[1, 2, 3], &[1], 2));
-    let nobody = |_, _| false;
-    let asked = state.check_isr(LAG, NOW, LogHealth::Corrupt, nobody).request;
+    let no_replica = |_, _| false;
+    let asked = state.check_isr(LAG, NOW, LogHealth::Corrupt, no_replica).request;
     assert_eq!(asked, None, "no other replica can lead");
 }

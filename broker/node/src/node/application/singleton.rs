@@ -80,8 +80,10 @@ impl Candidate<'_> {
         entry.enter(Phase::Standby);
         let backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
         let (rng, mut attempt) = (Ambient::current().rng, 0_u32);
-        let is_rival = |holder: Holder| holder != self.own && holder.is_active(&node.image.get());
-        let is_free = |claim: Claim| !claim.holder.is_some_and(is_rival) && self.is_eligible();
+        let is_other_holder =
+            |holder: Holder| holder != self.own && holder.is_active(&node.image.get());
+        let is_free =
+            |claim: Claim| !claim.holder.is_some_and(is_other_holder) && self.is_eligible();
         loop {
             if self.until(is_free).await {
                 attempt = 0;
@@ -100,7 +102,7 @@ impl Candidate<'_> {
             }
             drop(mark);
             attempt = attempt.saturating_add(1);
-            // Rivals need more than the usual jitter to stop colliding.
+            // Competing nodes need more than the usual jitter to stop colliding.
             node.clock.sleep(backoff.delay(attempt).mul_f64(rng.below(100) as f64 / 100.0)).await;
         }
     }

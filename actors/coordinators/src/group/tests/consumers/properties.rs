@@ -84,8 +84,8 @@ impl World {
                 one.reported = None;
             }
             Event::Leave => {
-                let for_good = one.instance_id.is_none();
-                one.epoch = if for_good { LEAVING } else { LEAVING_FOR_NOW };
+                let is_permanent = one.instance_id.is_none();
+                one.epoch = if is_permanent { LEAVING } else { LEAVING_FOR_NOW };
                 let _ = harness.consumer_heartbeat(one.request());
                 one.reset();
             }
