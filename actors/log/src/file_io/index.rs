@@ -19,6 +19,7 @@ const GROUP: usize = 256;
 /// The number of entries in one read of a scan, or in the last read of a binary search.
 const BLOCK: u64 = 256;
 
+/// A sync job may flush at any time, which moves entries from `pending` to `stored`. Read both under one lock.
 #[derive(Debug)]
 struct State<E> {
     /// The number of entries in the file; `None` until they are counted.
@@ -83,17 +84,14 @@ impl<E: Entry> IndexFile<E> {
 
     /// The number of entries, on disk and in memory.
     pub(crate) fn len(&self) -> Result<u64> {
-        let stored = self.stored()?;
-        Ok(stored + read(&self.state).pending.len() as u64)
+        self.stored()?;
+        let state = read(&self.state);
+        Ok(state.stored.unwrap_or(0) + state.pending.len() as u64)
     }
 
     /// The last entry.
     pub(crate) fn last(&self) -> Result<Option<E>> {
-        let stored = self.stored()?;
-        if let Some(last) = read(&self.state).pending.last() {
-            return Ok(Some(*last));
-        }
-        if stored == 0 { Ok(None) } else { self.read_one(&*self.slot.get()?, stored - 1).map(Some) }
+        self.len()?.checked_sub(1).map_or(Ok(None), |last| self.get(last))
     }
 
     /// Adds an entry; the caller keeps the order.
@@ -116,14 +114,13 @@ impl<E: Entry> IndexFile<E> {
         if read(&self.state).pending.is_empty() {
             return Ok(());
         }
-        let stored = self.stored()?;
+        self.stored()?;
         let file = match self.is_optional {
             true => self.slot.create()?,
             false => self.slot.get()?,
         };
         let mut state = write(&self.state);
-        // A sync job may have flushed concurrently.
-        let stored = state.stored.unwrap_or(stored);
+        let stored = state.stored.unwrap_or(0);
         let mut bytes = Vec::with_capacity(state.pending.len() * E::SIZE);
         for entry in &state.pending {
             entry.encode(&mut bytes);
@@ -141,15 +138,17 @@ impl<E: Entry> IndexFile<E> {
         self.flush()?;
         // A sealed index rarely gets more entries.
         write(&self.state).pending.shrink_to_fit();
-        let stored = self.stored()?;
-        if stored == 0 && self.is_absent() {
+        if self.stored()? == 0 && self.is_absent() {
             return Ok(());
         }
         let (file, path) = (self.slot.get()?, self.slot.path());
-        let len = stored * E::SIZE as u64;
-        if file.len().at("reading the size of", &path)? != len {
-            file.set_len(len).at("trimming", &path)?;
-            write(&self.state).dirty = true;
+        {
+            let mut state = write(&self.state);
+            let len = state.stored.unwrap_or(0) * E::SIZE as u64;
+            if file.len().at("reading the size of", &path)? != len {
+                file.set_len(len).at("trimming", &path)?;
+                state.dirty = true;
+            }
         }
         // The flag is cleared first, so that a write during the sync sets it again.
         if sync && std::mem::take(&mut write(&self.state).dirty) {
@@ -171,9 +170,9 @@ impl<E: Entry> IndexFile<E> {
     /// Drops all entries after the prefix for which `keep` is true.
     pub(crate) fn truncate(&self, keep: impl Fn(&E) -> bool) -> Result<()> {
         let count = self.count_where(&keep)?;
-        let stored = self.stored()?;
         {
             let mut state = write(&self.state);
+            let stored = state.stored.unwrap_or(0);
             let in_memory = usize::try_from(count.saturating_sub(stored)).unwrap_or(usize::MAX);
             state.pending.truncate(in_memory);
             state.stored = Some(stored.min(count));
@@ -243,7 +242,6 @@ impl<E: Entry> IndexFile<E> {
     fn get(&self, index: u64) -> Result<Option<E>> {
         self.stored()?;
         {
-            // Read both fields under one lock, because a flush moves pending entries to the file.
             let state = read(&self.state);
             if let Some(at) = index.checked_sub(state.stored.unwrap_or(0)) {
                 let at = usize::try_from(at).unwrap_or(usize::MAX);
@@ -257,7 +255,6 @@ impl<E: Entry> IndexFile<E> {
     fn count_where(&self, holds: impl Fn(&E) -> bool) -> Result<u64> {
         self.stored()?;
         let stored = {
-            // Read both fields under one lock, because a flush moves pending entries to the file.
             let state = read(&self.state);
             let stored = state.stored.unwrap_or(0);
             if state.pending.first().is_some_and(&holds) {

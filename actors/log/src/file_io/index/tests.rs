@@ -102,3 +102,29 @@ fn a_scan_starts_at_the_right_entry_during_a_flush() {
         }
     });
 }
+
+#[test]
+fn a_concurrent_seal_loses_no_entry() {
+    const ENTRIES: u32 = 5_000;
+    let dir = tempfile::tempdir().unwrap();
+    let made = index(dir.path());
+    made.create().unwrap();
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for n in 1..=ENTRIES {
+                made.push(entry(n)).unwrap();
+                made.push(entry(n + 1)).unwrap();
+                made.truncate(|e| e.relative_offset <= entry(n).relative_offset).unwrap();
+                assert_eq!((made.len().unwrap(), made.last().unwrap()), (n.into(), Some(entry(n))));
+            }
+        });
+        while !writer.is_finished() {
+            made.seal(false).unwrap();
+        }
+    });
+    let mut expected = Vec::new();
+    (1..=ENTRIES).for_each(|n| entry(n).encode(&mut expected));
+    #[expect(clippy::disallowed_methods, reason = "a test's result")]
+    let stored = std::fs::read(dir.path().join("x.index")).unwrap();
+    assert!(stored == expected);
+}
