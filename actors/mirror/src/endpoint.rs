@@ -34,7 +34,7 @@ pub(crate) struct Endpoint {
     connections: Connections,
     /// A quota or a slow store blocks these, and must not delay the others.
     fetch_connections: Connections,
-    /// Whether the warning about an unknown `socket.request.max.bytes` has been logged.
+    /// Whether `socket.request.max.bytes` was unknown at the last attempt, so that the warning is not repeated.
     pub(crate) has_assumed_request_limit: Arc<AtomicBool>,
 }
 

@@ -60,7 +60,7 @@ async fn sides(
 }
 
 /// The lowest `socket.request.max.bytes` of the brokers that report theirs. If a broker with a lower one does not, it
-/// closes the connection, which the report shows. If none does, the default is assumed, with one warning.
+/// closes the connection, which the report shows. If none does, the default is assumed, with a warning.
 pub(super) async fn max_request_bytes(target: &Endpoint) -> usize {
     let mut calls = Vec::new();
     for broker in target.client.cluster().brokers.keys().copied() {
@@ -79,7 +79,8 @@ pub(super) async fn max_request_bytes(target: &Endpoint) -> usize {
     let limits =
         results.flat_map(|result| result.configs).filter_map(|config| config.value?.parse().ok());
     let lowest: Option<usize> = limits.min();
-    if lowest.is_none() && !target.has_assumed_request_limit.swap(true, Ordering::Relaxed) {
+    let was_assumed = target.has_assumed_request_limit.swap(lowest.is_none(), Ordering::Relaxed);
+    if lowest.is_none() && !was_assumed {
         tracing::warn!(
             assumed_bytes = DEFAULT_REQUEST_BYTES,
             "no broker of the mirror's target returned socket.request.max.bytes, so the mirror assumes the default; \
