@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_metadata::PartitionImage;
-use odeon_tests::{TestCluster, TestNode};
+use odeon_tests::records::batch_of;
+use odeon_tests::{TestCluster, TestNode, poll_until};
 
 use super::killed::kill;
 use super::threads;
 
 const LEADER: &str = "Roles/Broker/Replicas/orders-0";
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn partition(cluster: &TestCluster, node: i32) -> Arc<PartitionImage> {
     let image = cluster.image(node).expect("the node runs");
@@ -89,6 +91,40 @@ fn a_restarted_leader_uses_the_current_isr() {
         all_in_sync(&cluster, 3).await;
         let after = partition(&cluster, leader).leader_epoch;
         assert_eq!(after, before, "it led in one epoch");
+        cluster.shutdown().await;
+    });
+}
+
+#[test]
+fn a_restarted_leader_that_began_as_the_only_replica_waits_for_its_new_follower() {
+    threads(async {
+        let cluster = TestCluster::start(3).await;
+        let orders = cluster.create_topic("orders", 1, 1).await;
+        orders.produce(0, "replicated").await;
+        let leader = orders.leader(0).await;
+        let follower = cluster.ids().find(|id| *id != leader).unwrap();
+        let epoch = partition(&cluster, leader).leader_epoch;
+        let mut client = cluster.client("admin");
+        client.reassign(leader, "orders", 0, &[leader, follower]).await.unwrap();
+        all_in_sync(&cluster, 2).await;
+        assert_eq!(partition(&cluster, leader).leader_epoch, epoch);
+
+        cluster.isolate(follower);
+        let batch = batch_of((-1, -1, -1), &["only on the leader"]);
+        client.produce_for_leader(leader, "orders", 0, batch).await.unwrap();
+        let log = cluster.log(leader, "orders", 0).unwrap();
+        poll_until("the record is synced", TIMEOUT, async || log.view().durable_end() == 2).await;
+        assert!(kill(&cluster, leader, LEADER).await);
+        let topic = cluster.image(leader).unwrap().topic("orders").unwrap().id;
+        let route = cluster.with_node(leader, |node| node.handle().routing.get(topic, 0));
+        let route = route.flatten().expect("it leads");
+        poll_until("it has restarted", TIMEOUT, async || route.leader.status().await.is_some())
+            .await;
+        let high_watermark = log.view().high_watermark();
+        // The ISR is read last, because the follower may be fenced meanwhile.
+        let isr = route.leader.status().await.unwrap().isr;
+        assert!(high_watermark == 1 || isr == [leader], "{high_watermark} with the ISR {isr:?}");
+        cluster.heal();
         cluster.shutdown().await;
     });
 }

@@ -136,7 +136,7 @@ mod recovery;
 mod syncing;
 mod writing;
 
-use insync::{IfAlone, resign};
+use insync::{IfAlone, current_partition, resign};
 pub use recovery::Archived;
 use writing::append_error;
 
@@ -191,8 +191,8 @@ impl Actor for PartitionLeader {
             resign(&arguments, IfAlone::RequestNewEpoch);
             return Err("the log ends below its published high watermark".into());
         }
-        let mut replicas =
-            Replicas::new(arguments.node_id, &arguments.partition, offsets.log_end(), now);
+        let partition = current_partition(&arguments, is_restart);
+        let mut replicas = Replicas::new(arguments.node_id, &partition, offsets.log_end(), now);
         if is_restart {
             // The previous incarnation's ISR changes may still be applied.
             replicas.assume_unknown_isr();
@@ -237,7 +237,6 @@ impl Actor for PartitionLeader {
             held_until: Duration::ZERO,
         };
         leading.begin_guards()?;
-        leading.apply_current_metadata();
         leading.publish_replicas();
         leading.publish();
         // Recovery may have left records to sync.

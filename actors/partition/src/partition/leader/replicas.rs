@@ -115,6 +115,8 @@ pub(super) struct Replicas {
     is_change_in_flight: bool,
     /// An ISR change got no response, and may still be applied.
     is_unknown: bool,
+    /// The leader has restarted, and the controller has accepted none of its requests since.
+    is_unconfirmed: bool,
     /// Boxed, because a node of the map has room for eleven.
     followers: BTreeMap<NodeId, Box<Follower>>,
     /// Where this leader's epoch begins.
@@ -175,6 +177,7 @@ impl Replicas {
             requested: Vec::new(),
             is_change_in_flight: false,
             is_unknown: false,
+            is_unconfirmed: false,
             followers: BTreeMap::new(),
             epoch_start,
             log_start: 0,
@@ -234,6 +237,10 @@ impl Replicas {
         if partition_epoch > self.partition_epoch {
             // The controller rejects requests with an older partition epoch, so none can still be applied.
             self.settled();
+            if self.is_unconfirmed {
+                // The previous incarnation may have learned this epoch from a response, and sent a request with it.
+                self.assume_unknown_isr();
+            }
         }
         (self.isr, self.partition_epoch) = (isr, partition_epoch);
     }
@@ -419,8 +426,16 @@ impl Replicas {
         lost
     }
 
+    /// The controller accepted a request. Unless it is the latest one, another may still be in flight.
+    pub(super) fn accepted(&mut self, is_latest: bool) {
+        self.is_unconfirmed = false;
+        if is_latest {
+            self.settled();
+        }
+    }
+
     /// Forgets the pending ISR changes, because their outcome is known.
-    pub(super) fn settled(&mut self) {
+    fn settled(&mut self) {
         self.requested.clear();
         (self.is_change_in_flight, self.is_unknown) = (false, false);
     }
@@ -441,7 +456,7 @@ impl Replicas {
     /// Counts all replicas, because an earlier incarnation may have requested any ISR.
     pub(super) fn assume_unknown_isr(&mut self) {
         self.requested = self.all.clone();
-        self.is_unknown = true;
+        (self.is_unknown, self.is_unconfirmed) = (true, true);
     }
 
     /// Whether an ISR member is behind, so that its lag has to be checked again.

@@ -177,9 +177,9 @@ impl<R> LeaderState<R> {
         self.replicas.failed(code);
     }
 
-    /// The controller accepted the ISR change.
-    pub(super) fn isr_settled(&mut self) {
-        self.replicas.settled();
+    /// The controller accepted an ISR change. See [`Replicas::accepted`].
+    pub(super) fn isr_accepted(&mut self, is_latest: bool) {
+        self.replicas.accepted(is_latest);
     }
 
     /// Whether a follower in the ISR is behind, so that its lag has to be watched.

@@ -390,7 +390,11 @@ fn a_restarted_leader_counts_all_replicas_until_earlier_alterations_are_settled(
     let asked = state.check_isr(LAG, NOW, LogHealth::Healthy, no_replica).request;
     let asked = asked.expect("it requests the current ISR");
     assert_eq!((asked.isr, asked.lost), (vec![(1, -1), (2, 7)], vec![]));
-    state.isr_settled();
+    state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
+    assert!(answered(&mut state).is_empty(), "3 may have been requested in the new epoch");
+    assert!(state.check_isr(LAG, NOW, LogHealth::Healthy, no_replica).request.is_some());
+    state.isr_accepted(true);
+    state.set_isr(vec![1, 2], 2, None);
     assert_eq!(answered(&mut state), [9]);
     assert_eq!(state.check_isr(LAG, NOW, LogHealth::Healthy, no_replica).request, None);
 }

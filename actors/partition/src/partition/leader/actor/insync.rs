@@ -2,6 +2,7 @@
 //!
 //! The leader never changes the ISR itself: it applies only the controller's responses and the metadata.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_actors_controller::restrictions::has_failed_directory;
@@ -24,6 +25,18 @@ const RETRY: Duration = Duration::from_millis(100);
 pub(super) enum IfAlone {
     Continue,
     RequestNewEpoch,
+}
+
+/// Returns the metadata that a leader starts with. The ISR may have grown since the arguments were made, so a restarted
+/// leader must not compute a high watermark from them, even if its epoch has already ended.
+pub(super) fn current_partition(
+    arguments: &LeaderArguments,
+    is_restart: bool,
+) -> Arc<PartitionImage> {
+    let current = arguments.changer.partition(arguments.view.topic_id, arguments.view.partition);
+    current
+        .filter(|current| is_restart || current.leader_epoch == arguments.leader_epoch)
+        .unwrap_or_else(|| arguments.partition.clone())
 }
 
 /// Requests another leader, or a new epoch, from the controller.
@@ -156,17 +169,6 @@ impl Leading {
         self.arguments.summaries.note(event, example);
     }
 
-    /// Applies the current metadata, because the arguments of a restarted leader are out of date.
-    pub(super) fn apply_current_metadata(&mut self) {
-        let arguments = &self.arguments;
-        let (topic_id, partition) = (arguments.view.topic_id, arguments.view.partition);
-        if let Some(now) = arguments.changer.partition(topic_id, partition)
-            && now.leader_epoch == arguments.leader_epoch
-        {
-            self.set_replicas(&now);
-        }
-    }
-
     pub(super) fn set_replicas(&mut self, partition: &PartitionImage) {
         self.decide.set_replicas(partition);
         self.publish_replicas();
@@ -188,9 +190,7 @@ impl Leading {
         let is_awaited = request_epoch == self.decide.partition_epoch();
         match altered {
             Ok(partition) => {
-                if is_awaited {
-                    self.decide.isr_settled();
-                }
+                self.decide.isr_accepted(is_awaited);
                 let (epoch, min_isr) = (partition.partition_epoch, partition.min_isr);
                 self.decide.set_isr(partition.isr, epoch, min_isr);
                 self.publish();
