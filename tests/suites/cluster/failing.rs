@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use odeon_metadata::PartitionImage;
 use odeon_tests::records::batch_of;
-use odeon_tests::{TestCluster, TestNode, poll_until};
+use odeon_tests::{TestCluster, TestNode};
 
 use super::killed::kill;
 use super::threads;
 
 const LEADER: &str = "Roles/Broker/Replicas/orders-0";
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn partition(cluster: &TestCluster, node: i32) -> Arc<PartitionImage> {
     let image = cluster.image(node).expect("the node runs");
@@ -113,13 +112,14 @@ fn a_restarted_leader_that_began_as_the_only_replica_waits_for_its_new_follower(
         let batch = batch_of((-1, -1, -1), &["only on the leader"]);
         client.produce_for_leader(leader, "orders", 0, batch).await.unwrap();
         let log = cluster.log(leader, "orders", 0).unwrap();
-        poll_until("the record is synced", TIMEOUT, async || log.view().durable_end() == 2).await;
+        cluster.until("the record is synced", |_| log.view().durable_end() == 2).await;
         assert!(kill(&cluster, leader, LEADER).await);
         let topic = cluster.image(leader).unwrap().topic("orders").unwrap().id;
         let route = cluster.with_node(leader, |node| node.handle().routing.get(topic, 0));
         let route = route.flatten().expect("it leads");
-        poll_until("it has restarted", TIMEOUT, async || route.leader.status().await.is_some())
-            .await;
+        while route.leader.status().await.is_none() {
+            cluster.clock().sleep(Duration::from_millis(1)).await;
+        }
         let high_watermark = log.view().high_watermark();
         // The ISR is read last, because the follower may be fenced meanwhile.
         let isr = route.leader.status().await.unwrap().isr;
