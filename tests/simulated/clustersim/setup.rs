@@ -222,6 +222,8 @@ impl Setup {
             let mut letters = topic(queues::DEAD_LETTERS, 1, strict, false);
             letters.configs.retain(|(key, _)| *key != "internal.segment.bytes");
             letters.configs.push(("errors.deadletterqueue.group.enable", "true"));
+            // A dead letter has another node's time, and clock jumps can exceed the default limit of an hour.
+            letters.configs.push(ANY_TIMESTAMP);
             topics.extend([letters, topic(queues::TOPIC, queues::PARTITIONS, strict, false)]);
         }
         topics
