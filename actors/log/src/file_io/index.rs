@@ -5,7 +5,7 @@
 //! the segment is synced, because recovery rebuilds the index from the segment.
 
 use std::io::IoSlice;
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, RwLock, RwLockReadGuard};
 
 use odeon_kernel::disk::DiskFile;
 use odeon_kernel::locks::{read, write};
@@ -84,14 +84,18 @@ impl<E: Entry> IndexFile<E> {
 
     /// The number of entries, on disk and in memory.
     pub(crate) fn len(&self) -> Result<u64> {
-        self.stored()?;
-        let state = read(&self.state);
-        Ok(state.stored.unwrap_or(0) + state.pending.len() as u64)
+        let (stored, state) = self.counted()?;
+        Ok(stored + state.pending.len() as u64)
     }
 
     /// The last entry.
     pub(crate) fn last(&self) -> Result<Option<E>> {
-        self.len()?.checked_sub(1).map_or(Ok(None), |last| self.get(last))
+        let (stored, state) = self.counted()?;
+        if stored == 0 || !state.pending.is_empty() {
+            return Ok(state.pending.last().copied());
+        }
+        drop(state);
+        self.read_one(&*self.slot.get()?, stored - 1).map(Some)
     }
 
     /// Adds an entry; the caller keeps the order.
@@ -207,16 +211,12 @@ impl<E: Entry> IndexFile<E> {
 
     /// Returns the next entries from index `at` on, or none at the end.
     fn block_at(&self, at: u64) -> Result<Vec<E>> {
-        self.stored()?;
-        let stored = {
-            let state = read(&self.state);
-            let stored = state.stored.unwrap_or(0);
-            if let Some(behind) = at.checked_sub(stored) {
-                let behind = usize::try_from(behind).unwrap_or(usize::MAX);
-                return Ok(state.pending.get(behind..).unwrap_or_default().to_vec());
-            }
-            stored
-        };
+        let (stored, state) = self.counted()?;
+        if let Some(at) = at.checked_sub(stored) {
+            let at = usize::try_from(at).unwrap_or(usize::MAX);
+            return Ok(state.pending.get(at..).unwrap_or_default().to_vec());
+        }
+        drop(state);
         self.read_block(&*self.slot.get()?, at, stored.min(at + BLOCK))
     }
 
@@ -240,28 +240,22 @@ impl<E: Entry> IndexFile<E> {
     }
 
     fn get(&self, index: u64) -> Result<Option<E>> {
-        self.stored()?;
-        {
-            let state = read(&self.state);
-            if let Some(at) = index.checked_sub(state.stored.unwrap_or(0)) {
-                let at = usize::try_from(at).unwrap_or(usize::MAX);
-                return Ok(state.pending.get(at).copied());
-            }
+        let (stored, state) = self.counted()?;
+        if let Some(at) = index.checked_sub(stored) {
+            let at = usize::try_from(at).unwrap_or(usize::MAX);
+            return Ok(state.pending.get(at).copied());
         }
+        drop(state);
         self.read_one(&*self.slot.get()?, index).map(Some)
     }
 
     /// How many entries, from the first on, satisfy `holds`.
     fn count_where(&self, holds: impl Fn(&E) -> bool) -> Result<u64> {
-        self.stored()?;
-        let stored = {
-            let state = read(&self.state);
-            let stored = state.stored.unwrap_or(0);
-            if state.pending.first().is_some_and(&holds) {
-                return Ok(stored + state.pending.partition_point(&holds) as u64);
-            }
-            stored
-        };
+        let (stored, state) = self.counted()?;
+        if state.pending.first().is_some_and(&holds) {
+            return Ok(stored + state.pending.partition_point(&holds) as u64);
+        }
+        drop(state);
         if stored == 0 {
             return Ok(0);
         }
@@ -273,6 +267,18 @@ impl<E: Entry> IndexFile<E> {
         }
         let entries = self.read_block(&*file, low, high)?;
         Ok(low + entries.partition_point(holds) as u64)
+    }
+
+    /// Returns the number of entries in the file, and the lock under which that number holds.
+    fn counted(&self) -> Result<(u64, RwLockReadGuard<'_, State<E>>)> {
+        loop {
+            let state = read(&self.state);
+            if let Some(stored) = state.stored {
+                return Ok((stored, state));
+            }
+            drop(state);
+            self.stored()?;
+        }
     }
 
     fn stored(&self) -> Result<u64> {
