@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use odeon_actors::partition::{LeaderHandle, LeaderStatus};
 use odeon_metadata::PartitionImage;
 use odeon_tests::records::batch_of;
 use odeon_tests::{TestCluster, TestNode};
@@ -24,6 +25,29 @@ async fn all_in_sync(cluster: &TestCluster, count: usize) {
             partition.is_some_and(|partition| partition.isr.len() == count)
         })
         .await;
+}
+
+fn leader_handle(cluster: &TestCluster, node: i32) -> LeaderHandle {
+    let topic = cluster.image(node).unwrap().topic("orders").unwrap().id;
+    let route = cluster.with_node(node, |node| node.handle().routing.get(topic, 0));
+    route.flatten().expect("it leads").leader.clone()
+}
+
+/// Waits until the node's leader runs and its status meets `condition`.
+async fn leader_status(
+    cluster: &TestCluster,
+    node: i32,
+    condition: impl Fn(&LeaderStatus) -> bool,
+) -> LeaderStatus {
+    let (leader, clock) = (leader_handle(cluster, node), cluster.clock());
+    let deadline = clock.monotonic() + Duration::from_secs(60);
+    loop {
+        match leader.status().await {
+            Some(status) if condition(&status) => return status,
+            other => assert!(clock.monotonic() < deadline, "timed out with {other:?}"),
+        }
+        clock.sleep(Duration::from_millis(1)).await;
+    }
 }
 
 #[test]
@@ -79,11 +103,7 @@ fn a_restarted_leader_uses_the_current_isr() {
         assert!(kill(&cluster, leader, LEADER).await);
         // With the ISR from the start of its epoch, the leader would wait for the killed follower.
         orders.produce(0, "between").await;
-        let topic = cluster.image(leader).expect("it runs");
-        let topic = topic.topic("orders").expect("it is known").id;
-        let route = cluster.with_node(leader, |node| node.handle().routing.get(topic, 0));
-        let route = route.flatten().expect("it leads");
-        let status = route.leader.status().await.expect("a leader");
+        let status = leader_status(&cluster, leader, |_| true).await;
         assert_eq!(status.isr, partition(&cluster, leader).isr);
         assert!(!status.isr.contains(&late), "{status:?}");
         cluster.restart(late).await;
@@ -114,17 +134,43 @@ fn a_restarted_leader_that_began_as_the_only_replica_waits_for_its_new_follower(
         let log = cluster.log(leader, "orders", 0).unwrap();
         cluster.until("the record is synced", |_| log.view().durable_end() == 2).await;
         assert!(kill(&cluster, leader, LEADER).await);
-        let topic = cluster.image(leader).unwrap().topic("orders").unwrap().id;
-        let route = cluster.with_node(leader, |node| node.handle().routing.get(topic, 0));
-        let route = route.flatten().expect("it leads");
-        while route.leader.status().await.is_none() {
-            cluster.clock().sleep(Duration::from_millis(1)).await;
-        }
+        leader_status(&cluster, leader, |_| true).await;
         let high_watermark = log.view().high_watermark();
         // The ISR is read last, because the follower may be fenced meanwhile.
-        let isr = route.leader.status().await.unwrap().isr;
+        let isr = leader_status(&cluster, leader, |_| true).await.isr;
         assert!(high_watermark == 1 || isr == [leader], "{high_watermark} with the ISR {isr:?}");
         cluster.heal();
+        cluster.shutdown().await;
+    });
+}
+
+#[test]
+fn a_leader_that_restarts_before_an_announced_election_still_holds_acks_1_writes() {
+    threads(async {
+        let cluster = TestCluster::start(3).await;
+        let orders = cluster.create_topic("orders", 1, 3).await;
+        orders.produce(0, "before").await;
+        let leader = orders.leader(0).await;
+        let follower = cluster.ids().find(|id| *id != leader).unwrap();
+        let log = cluster.log(leader, "orders", 0).unwrap();
+        assert!(leader_handle(&cluster, leader).begin_transfer().await);
+        assert!(kill(&cluster, leader, LEADER).await);
+        leader_status(&cluster, leader, |_| true).await;
+
+        cluster.isolate(follower);
+        let write = async {
+            let (mut client, batch) =
+                (cluster.client("producer"), batch_of((-1, -1, -1), &["held"]));
+            client.produce_for_leader(leader, "orders", 0, batch).await.unwrap();
+            assert_eq!(log.view().high_watermark(), 2);
+        };
+        let heal = async {
+            // The follower may be fenced first, which also ends the wait.
+            let is_held = |now: &LeaderStatus| now.pending_acks == 1 || now.isr.len() == 2;
+            leader_status(&cluster, leader, is_held).await;
+            cluster.heal();
+        };
+        tokio::join!(write, heal);
         cluster.shutdown().await;
     });
 }

@@ -236,6 +236,11 @@ impl Actor for PartitionLeader {
             doubtful_until: now + IN_FLIGHT * u32::from(has_predecessor),
             held_until: Duration::ZERO,
         };
+        let has_ended = partition.leader_epoch > leading.arguments.leader_epoch;
+        if has_ended || leading.arguments.restarts.is_transferring(now) {
+            // The next leader would lack an `acks=1` write that is acknowledged now.
+            leading.begin_transfer(&myself);
+        }
         leading.begin_guards()?;
         leading.publish_replicas();
         leading.publish();
@@ -284,12 +289,14 @@ impl Actor for PartitionLeader {
                 state.configure(&myself, config);
             }
             LeaderMsg::SetReplicas(partition) => {
-                state.set_replicas(&partition);
+                state.decide.set_replicas(&partition);
+                state.publish_replicas();
                 state.decide.caught_up(partition.partition_epoch);
                 state.publish();
                 state.check_isr(&myself);
             }
             LeaderMsg::BeginTransfer(reply) => {
+                state.arguments.restarts.begin_transfer(state.arguments.clock.monotonic());
                 state.begin_transfer(&myself);
                 let _ = reply.send(());
             }

@@ -169,11 +169,6 @@ impl Leading {
         self.arguments.summaries.note(event, example);
     }
 
-    pub(super) fn set_replicas(&mut self, partition: &PartitionImage) {
-        self.decide.set_replicas(partition);
-        self.publish_replicas();
-    }
-
     /// Publishes the replicas whose reports the leader accepts. Other nodes get `NotLeader` and retry.
     pub(super) fn publish_replicas(&self) {
         let replicas = self.decide.replicas();
