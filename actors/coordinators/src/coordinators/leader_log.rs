@@ -1,5 +1,8 @@
 //! A coordinator's log on this node: the partition's leader for appending, its view for reading.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use bytes::Bytes;
 use odeon_kernel::Waiter;
 use odeon_kernel::sim::{Bug, is_planted};
@@ -13,7 +16,10 @@ use crate::partition::{Acks, Origin, Route};
 const CHUNK_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
-pub(crate) struct LeaderLog(pub(crate) Route);
+pub(crate) struct LeaderLog {
+    pub(super) route: Route,
+    pub(super) max_batch_bytes: Arc<AtomicUsize>,
+}
 
 impl CoordinatorLog for LeaderLog {
     fn append(&self, batches: Vec<Bytes>) -> LogFuture<Offset> {
@@ -25,7 +31,7 @@ impl CoordinatorLog for LeaderLog {
                     true => Acks::Leader,
                     false => Acks::All,
                 };
-                Ok(self.0.leader.append(batch, acks, Origin::Coordinator))
+                Ok(self.route.leader.append(batch, acks, Origin::Coordinator))
             })
             .collect();
         Box::pin(async move {
@@ -43,12 +49,16 @@ impl CoordinatorLog for LeaderLog {
         })
     }
 
+    fn max_batch_bytes(&self) -> usize {
+        self.max_batch_bytes.load(Ordering::Relaxed)
+    }
+
     fn accepts(&self) -> bool {
-        !self.0.view.is_short()
+        !self.route.view.is_short()
     }
 
     fn read(&self, from: Option<Offset>) -> LogFuture<LogChunk> {
-        let (view, leader) = (self.0.view.clone(), self.0.leader.clone());
+        let (view, leader) = (self.route.view.clone(), self.route.leader.clone());
         Box::pin(async move {
             if from.is_none() {
                 // A previous coordinator's appends may still be in the leader's mailbox, and must be written before the

@@ -20,11 +20,15 @@ pub type LogFuture<T> = Pin<Box<dyn Future<Output = Result<T, CoordinatorLogErro
 pub trait CoordinatorLog: Debug + Send + Sync + 'static {
     /// Appends batches after all earlier ones. Their order is fixed when this returns, before the future is polled. The
     /// future returns the offset of the last record once all are committed. Dropping it does not cancel the append. The
-    /// batches must be uncompressed, start at offset 0, and each fit in the topic's `max.message.bytes`.
+    /// batches must be uncompressed, start at offset 0, and each fit in [`Self::max_batch_bytes`].
     ///
     /// # Errors
     /// See [`CoordinatorLogError`]. Some of the batches may have been written.
     fn append(&self, batches: Vec<Bytes>) -> LogFuture<Offset>;
+
+    /// The smaller of the topic's current `max.message.bytes` and `segment.bytes`. A coordinator reads it for each
+    /// message, so that it cannot miss a change while it restarts.
+    fn max_batch_bytes(&self) -> usize;
 
     /// Whether enough replicas are known to be in sync to commit an append.
     fn accepts(&self) -> bool;

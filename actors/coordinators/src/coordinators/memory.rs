@@ -23,6 +23,7 @@ struct Inner {
     held: Vec<oneshot::Sender<()>>,
     fail_next: Option<CoordinatorLogError>,
     is_short: bool,
+    max_batch_bytes: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -73,6 +74,10 @@ impl MemoryLog {
         self.inner().is_short = is_short;
     }
 
+    pub(crate) fn set_max_batch_bytes(&self, bytes: usize) {
+        self.inner().max_batch_bytes = Some(bytes);
+    }
+
     pub(crate) fn set_readable(&self, readable: bool) {
         self.readable.send_replace(readable);
     }
@@ -103,6 +108,10 @@ impl CoordinatorLog for MemoryLog {
             let lost = |_| CoordinatorLogError::Failed("the log is gone".to_owned());
             receiver.await.map_err(lost).map(|()| last)
         })
+    }
+
+    fn max_batch_bytes(&self) -> usize {
+        self.inner().max_batch_bytes.unwrap_or(1 << 20)
     }
 
     fn accepts(&self) -> bool {

@@ -1,58 +1,43 @@
 //! The coordinators of one kind that run on this node.
 
-use std::fmt::Debug;
-use std::sync::RwLock;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use dashmap::DashMap;
-use odeon_kernel::locks;
 use odeon_kernel::supervisor::{ChildSpec, SupervisorHandle};
 use odeon_model::PartitionId;
 
-/// A handle to a coordinator.
-pub(crate) trait Coordinator: Clone + Debug {
-    /// The settings of this kind of coordinator.
-    type Config: Clone + Debug;
-
-    /// Sends changed settings to the coordinator.
-    fn configure(&self, config: Self::Config);
-
-    /// The largest batch that the log of the internal topic takes, in bytes.
-    fn max_batch_bytes(config: &mut Self::Config) -> &mut usize;
-}
+use super::leader_log::LeaderLog;
+use crate::partition::Route;
 
 /// The coordinators of one kind, by their partition of the internal topic. Only the broker actor changes the set.
 #[derive(Debug)]
-pub(crate) struct Running<H: Coordinator> {
+pub(crate) struct Running<H> {
     kind: &'static str,
     handles: DashMap<PartitionId, H>,
     supervisor: SupervisorHandle,
-    config: RwLock<H::Config>,
+    max_batch_bytes: Arc<AtomicUsize>,
 }
 
-impl<H: Coordinator> Running<H> {
+impl<H: Clone> Running<H> {
     /// Creates an empty set, whose coordinators will be children of `supervisor`.
-    pub(crate) fn new(kind: &'static str, supervisor: SupervisorHandle, config: H::Config) -> Self {
-        Self { kind, handles: DashMap::new(), supervisor, config: RwLock::new(config) }
+    pub(crate) fn new(
+        kind: &'static str,
+        supervisor: SupervisorHandle,
+        max_batch_bytes: usize,
+    ) -> Self {
+        let max_batch_bytes = Arc::new(max_batch_bytes.into());
+        Self { kind, handles: DashMap::new(), supervisor, max_batch_bytes }
     }
 
-    /// The coordinators' current settings.
-    pub(crate) fn config(&self) -> H::Config {
-        locks::read(&self.config).clone()
+    /// The log of a partition that is led here.
+    pub(crate) fn log(&self, route: Route) -> Arc<LeaderLog> {
+        Arc::new(LeaderLog { route, max_batch_bytes: self.max_batch_bytes.clone() })
     }
 
     /// Applies a changed `max.message.bytes` of the internal topic. The other settings are static, as in Kafka.
     pub(crate) fn set_max_batch_bytes(&self, bytes: i32) {
-        let bytes = usize::try_from(bytes).unwrap_or(0);
-        let config = {
-            let mut config = locks::write(&self.config);
-            if std::mem::replace(H::max_batch_bytes(&mut config), bytes) == bytes {
-                return;
-            }
-            config.clone()
-        };
-        for (_, coordinator) in self.all() {
-            coordinator.configure(config.clone());
-        }
+        self.max_batch_bytes.store(usize::try_from(bytes).unwrap_or(0), Ordering::Relaxed);
     }
 
     pub(crate) fn get(&self, partition: PartitionId) -> Option<H> {

@@ -90,6 +90,7 @@ impl Actor for GroupCoordinator {
         GroupMessage(command): GroupMessage,
         state: &mut CoordinatorState,
     ) -> Result<(), ActorProcessingErr> {
+        state.update_batch_limit();
         let done = match command {
             Command::Loaded(loaded) => state.loaded(&myself, loaded),
             Command::Flush => state.append(&myself),
@@ -118,6 +119,15 @@ impl Actor for GroupCoordinator {
 impl CoordinatorState {
     fn now(&self) -> Now {
         Now::of(&self.arguments.clock)
+    }
+
+    fn update_batch_limit(&mut self) {
+        let (config, bytes) = (&mut self.arguments.config, self.arguments.log.max_batch_bytes());
+        if std::mem::replace(&mut config.max_batch_bytes, bytes) != bytes
+            && let Some(groups) = &mut self.groups
+        {
+            groups.reconfigure(config.clone());
+        }
     }
 
     fn loaded(
@@ -167,10 +177,6 @@ impl CoordinatorState {
             Command::TopicsDeleted(topics) => {
                 self.decide(myself, |groups, now, fx| groups.topics_deleted(now, &topics, fx));
             }
-            Command::Configure(config) => {
-                self.arguments.config.clone_from(&config);
-                self.decide(myself, |groups, _, _| groups.reconfigure(config));
-            }
             Command::Loaded(_) | Command::Flush | Command::Committed(_) | Command::Wake => {}
         }
     }
@@ -181,7 +187,6 @@ impl CoordinatorState {
             Command::Heartbeat(_, port) => {
                 let _ = port.send(ErrorCode::None);
             }
-            Command::Configure(config) => self.arguments.config = config,
             command => command.refuse(ErrorCode::CoordinatorLoadInProgress),
         }
     }

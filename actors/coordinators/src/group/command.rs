@@ -6,7 +6,6 @@ use std::sync::Arc;
 use odeon_model::ErrorCode;
 use ractor::RpcReplyPort;
 
-use super::config::GroupConfig;
 use super::context::{Effects, Now};
 use super::message::*;
 use super::state::{GroupProgress, Groups};
@@ -66,8 +65,6 @@ pub(super) enum Command {
     Progress(Option<Arc<str>>, RpcReplyPort<Result<Vec<GroupProgress>, ErrorCode>>),
     /// The names of deleted topics.
     TopicsDeleted(Vec<String>),
-    /// The settings changed.
-    Configure(GroupConfig),
     /// The result of replaying the log.
     Loaded(Result<Box<Groups>, CoordinatorLogError>),
     /// Appends the staged records.
@@ -105,7 +102,6 @@ impl Command {
             Self::Decide(decision) => (decision.run)(Err(error))(),
             Self::Progress(_, port) => drop(port.send(Err(error))),
             Self::TopicsDeleted(_)
-            | Self::Configure(_)
             | Self::Loaded(_)
             | Self::Flush
             | Self::Committed(_)

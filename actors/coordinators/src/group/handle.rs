@@ -8,13 +8,11 @@ use odeon_model::{ErrorCode, PartitionId};
 use ractor::RpcReplyPort;
 
 use super::command::{Command, Decision, GroupMessage};
-use super::config::GroupConfig;
 use super::context::{Effects, Now};
 use super::message::*;
 use super::producers::OffsetsGuard;
 use super::state::{GroupProgress, Groups};
 use crate::coordinators::Marker;
-use crate::coordinators::running::Coordinator;
 use crate::producer_ids::Producer;
 
 /// A handle to a group coordinator. It is cheap to clone, and stays valid when the coordinator restarts.
@@ -238,16 +236,4 @@ impl GroupHandle {
 fn unavailable(error: SlotError) -> ErrorCode {
     tracing::debug!(%error, "a group coordinator did not respond");
     ErrorCode::CoordinatorNotAvailable
-}
-
-impl Coordinator for GroupHandle {
-    type Config = GroupConfig;
-
-    fn configure(&self, config: GroupConfig) {
-        let _ = self.slot.cast(GroupMessage(Command::Configure(config)));
-    }
-
-    fn max_batch_bytes(config: &mut GroupConfig) -> &mut usize {
-        &mut config.max_batch_bytes
-    }
 }

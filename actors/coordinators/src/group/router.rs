@@ -8,7 +8,6 @@ use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, PartitionId};
 
 use super::{GroupArguments, GroupConfig, GroupHandle};
-use crate::coordinators::leader_log::LeaderLog;
 use crate::coordinators::running::Running;
 use crate::coordinators::{Marker, coordinator_for};
 use crate::internal_topics::OFFSETS_TOPIC;
@@ -18,10 +17,10 @@ use crate::partition::Route;
 #[derive(Debug)]
 pub struct GroupRouter {
     running: Running<GroupHandle>,
+    config: GroupConfig,
     image: Watch<MetadataImage>,
     clock: SharedClock,
     rng: Arc<Rng>,
-    limit: odeon_kernel::Limit,
 }
 
 impl GroupRouter {
@@ -34,8 +33,8 @@ impl GroupRouter {
         rng: Arc<Rng>,
     ) -> Self {
         Self {
-            limit: config.limit.clone(),
-            running: Running::new(super::KIND, supervisor, config),
+            running: Running::new(super::KIND, supervisor, config.max_batch_bytes),
+            config,
             image,
             clock,
             rng,
@@ -44,7 +43,7 @@ impl GroupRouter {
 
     /// The limit on the memory of this node's groups.
     pub fn limit(&self) -> &odeon_kernel::Limit {
-        &self.limit
+        &self.config.limit
     }
 
     /// The coordinator of a group.
@@ -103,11 +102,11 @@ impl GroupRouter {
     pub(crate) async fn lead(&self, partition: PartitionId, route: Route) {
         let child = super::child(GroupArguments {
             partition,
-            log: Arc::new(LeaderLog(route)),
+            log: self.running.log(route),
             image: self.image.clone(),
             clock: self.clock.clone(),
             rng: self.rng.clone(),
-            config: self.running.config(),
+            config: self.config.clone(),
         });
         self.running.start(partition, child).await;
     }

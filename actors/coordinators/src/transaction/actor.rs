@@ -106,12 +106,22 @@ impl Actor for TransactionCoordinator {
         TransactionMessage(command): TransactionMessage,
         state: &mut CoordinatorState,
     ) -> Result<(), ActorProcessingErr> {
+        state.update_batch_limit();
         let done = state.handle_command(&myself, command);
         done.or_else(|error| lifecycle::end(&myself, error))
     }
 }
 
 impl CoordinatorState {
+    fn update_batch_limit(&mut self) {
+        let (config, bytes) = (&mut self.arguments.config, self.arguments.log.max_batch_bytes());
+        if std::mem::replace(&mut config.max_batch_bytes, bytes) != bytes
+            && let Some(transactions) = &mut self.transactions
+        {
+            transactions.reconfigure(config.clone());
+        }
+    }
+
     fn handle_command(
         &mut self,
         myself: &ActorRef<TransactionMessage>,
@@ -148,10 +158,6 @@ impl CoordinatorState {
                     let later_ms = self.now().without_replicas_ms();
                     self.wake_at(myself, Some(later_ms));
                 }
-            }
-            Command::Configure(config) => {
-                self.arguments.config.clone_from(&config);
-                self.decide(myself, None, |transactions, _| transactions.reconfigure(config));
             }
             command => self.serve(myself, command),
         }

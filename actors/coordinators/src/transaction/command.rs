@@ -5,7 +5,6 @@ use std::sync::Arc;
 use odeon_model::{ErrorCode, ProducerId, TopicPartition};
 use ractor::RpcReplyPort;
 
-use super::config::TransactionConfig;
 use super::message::*;
 use super::state::Transactions;
 use crate::coordinators::CoordinatorLogError;
@@ -35,8 +34,6 @@ pub(super) enum Command {
     Describe(String, Port<DescribedTransaction>),
     /// ListTransactions, those of this coordinator.
     List(ListFilter, Port<Vec<ListedTransaction>>),
-    /// The settings changed.
-    Configure(TransactionConfig),
     /// The log was read.
     Loaded(Result<Box<Transactions>, CoordinatorLogError>),
     /// Append the staged records.

@@ -6,9 +6,7 @@ use odeon_kernel::{Slot, SlotError};
 use odeon_model::{ErrorCode, TopicPartition};
 
 use super::command::{Command, Port, TransactionMessage};
-use super::config::TransactionConfig;
 use super::message::*;
-use crate::coordinators::running::Coordinator;
 use crate::producer_ids::Producer;
 
 /// A handle to a coordinator. It is cheap to clone, and stays valid across restarts.
@@ -79,18 +77,5 @@ impl TransactionHandle {
             tracing::debug!(%error, "a transaction coordinator did not respond");
             Err(ErrorCode::CoordinatorNotAvailable)
         })
-    }
-}
-
-impl Coordinator for TransactionHandle {
-    type Config = TransactionConfig;
-
-    fn configure(&self, config: TransactionConfig) {
-        let message = TransactionMessage(Command::Configure(config));
-        let _ = self.slot.cast(message);
-    }
-
-    fn max_batch_bytes(config: &mut TransactionConfig) -> &mut usize {
-        &mut config.max_batch_bytes
     }
 }

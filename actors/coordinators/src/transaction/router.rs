@@ -13,7 +13,6 @@ use super::markers::MarkerWriter;
 use super::message::AddRequest;
 use super::{ClusterHandles, TransactionArguments, TransactionConfig, TransactionHandle};
 use crate::coordinators::coordinator_for;
-use crate::coordinators::leader_log::LeaderLog;
 use crate::coordinators::running::Running;
 use crate::internal_topics::TRANSACTIONS_TOPIC;
 use crate::partition::Route;
@@ -27,6 +26,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct TransactionRouter {
     running: Running<TransactionHandle>,
+    config: TransactionConfig,
     cluster: Arc<ClusterHandles>,
     clock: SharedClock,
 }
@@ -40,7 +40,8 @@ impl TransactionRouter {
         clock: SharedClock,
     ) -> Self {
         Self {
-            running: Running::new(super::KIND, supervisor, config),
+            running: Running::new(super::KIND, supervisor, config.max_batch_bytes),
+            config,
             cluster: Arc::new(cluster),
             clock,
         }
@@ -147,10 +148,10 @@ impl TransactionRouter {
         let child = super::child(TransactionArguments {
             partition,
             coordinator_epoch,
-            log: Arc::new(LeaderLog(route)),
+            log: self.running.log(route),
             cluster: self.cluster.clone(),
             clock: self.clock.clone(),
-            config: self.running.config(),
+            config: self.config.clone(),
         });
         self.running.start(partition, child).await;
     }

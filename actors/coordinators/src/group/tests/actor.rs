@@ -12,7 +12,6 @@ use odeon_records::{BatchBuilder, ControlRecord, control_batch};
 use super::harness::*;
 use crate::coordinators::log::{Entry, encode_batches};
 use crate::coordinators::memory::{MemoryLog, TestClock};
-use crate::coordinators::running::Coordinator;
 use crate::coordinators::{CoordinatorLogError, CoordinatorRecord};
 use crate::group::log::load;
 use crate::group::message::*;
@@ -187,6 +186,19 @@ async fn an_append_that_fails_ends_the_coordinator_and_the_next_one_reads_the_lo
 }
 
 #[tokio::test]
+async fn a_changed_batch_limit_applies_before_and_after_a_restart() {
+    let world = World::ready().await;
+    world.log.fail_next(CoordinatorLogError::Failed("disk".to_owned()));
+    world.log.set_max_batch_bytes(130);
+    assert_eq!(world.commit(1).await, ErrorCode::InvalidCommitOffsetSize);
+    world.log.set_max_batch_bytes(1_000);
+    assert_eq!(world.commit(2).await, ErrorCode::CoordinatorNotAvailable);
+    world.log.set_max_batch_bytes(130);
+    world.until_loaded().await;
+    assert_eq!(world.commit(3).await, ErrorCode::InvalidCommitOffsetSize);
+}
+
+#[tokio::test]
 async fn parked_requests_fail_when_the_coordinator_stops() {
     let world = World::ready().await;
     let groups = world.groups.clone();
@@ -247,10 +259,6 @@ async fn the_other_requests_reach_the_groups() {
     world.groups.topics_deleted(vec!["t".to_owned()]);
     assert_eq!(world.fetch().await, -1);
     assert_eq!(world.groups.delete(names).await.unwrap()[0].1, ErrorCode::None);
-    let config = GroupConfig { min_session_timeout_ms: 20_000, ..GroupConfig::default() };
-    world.groups.configure(config);
-    let refused = world.groups.join(new_style()).await;
-    assert_eq!(refused.error, ErrorCode::InvalidSessionTimeout);
 }
 
 #[tokio::test]

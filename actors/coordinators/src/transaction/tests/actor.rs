@@ -169,6 +169,16 @@ async fn a_restarted_coordinator_completes_prepared_transactions() {
 }
 
 #[tokio::test]
+async fn the_current_batch_limit_of_the_log_applies() {
+    let world = World::start(MemoryLog::new()).await;
+    let producer = world.init().await.unwrap();
+    world.log.set_max_batch_bytes(130);
+    assert_eq!(world.add(producer).await, Err(ErrorCode::RecordListTooLarge));
+    world.log.set_max_batch_bytes(1_000);
+    assert_eq!(world.add(producer).await, Ok(()));
+}
+
+#[tokio::test]
 async fn a_decision_whose_append_failed_has_no_effect() {
     let world = World::start(MemoryLog::new()).await;
     let producer = world.init().await.unwrap();
