@@ -31,7 +31,10 @@ Examples:
 
 Reads segments (.log), indexes, producer snapshots, leader-epoch-checkpoint, partition.metadata and
 the checkpoints of a log directory. It changes nothing, so the node can be running. Exit code 1
-means that a fault was found.";
+means that a fault was found.
+
+The newest records of a running or killed node may be only in its journal, which is not read. They
+are in the segments after a restart or a clean stop.";
 
 #[derive(Debug, Args)]
 #[command(after_help = DUMP_HELP)]

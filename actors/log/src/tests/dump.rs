@@ -64,6 +64,17 @@ fn an_intact_directory_is_dumped_completely_without_faults() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "a file that a crash has left")]
+fn an_unfinished_compaction_is_read_only_by_name() {
+    let bed = written();
+    let leftover = bed.folder().join("00000000000000000000.log.cleaned");
+    let segment = std::fs::read(leftover.with_extension("")).unwrap();
+    std::fs::write(&leftover, &segment[..segment.len() - 1]).unwrap();
+    assert_eq!(faults(&bed.folder()), [""; 0]);
+    assert_eq!(faults(&leftover).len(), 1);
+}
+
+#[test]
 fn each_kind_of_damage_is_named() {
     let bed = written();
     let last = |suffix| bed.folder().join(bed.files(suffix).pop().unwrap());

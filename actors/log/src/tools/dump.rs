@@ -87,7 +87,7 @@ pub enum Dumped {
 }
 
 /// Passes the entries of a file, or of each file in a partition directory, to `visit`.
-/// `begin` is called before each file.
+/// A directory's unfinished compaction output is skipped. `begin` is called before each file.
 ///
 /// # Errors
 /// `UnknownFile` for a file of another kind; `Io`. Corruption within a file is a
@@ -105,7 +105,8 @@ pub fn dump(
         }
         listed => listed.at("listing", path)?,
     };
-    let files = entries.into_iter().filter(|entry| !entry.is_dir);
+    // Such a file may end in a partial batch, and recovery deletes it.
+    let files = entries.into_iter().filter(|entry| !entry.is_dir && !entry.name.ends_with(CLEANED));
     let known: Vec<PathBuf> =
         files.map(|entry| path.join(entry.name)).filter(|path| Kind::of(path).is_some()).collect();
     if known.is_empty() {
