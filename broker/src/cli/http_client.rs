@@ -60,12 +60,22 @@ impl HttpClient {
         };
         Ok(Self { agent, authorization })
     }
+
+    /// The advice for status 401. `how_to_log_in` applies only if the request had no login.
+    pub(super) fn login_hint(&self, how_to_log_in: &'static str) -> &'static str {
+        match self.authorization {
+            Some(_) => {
+                "Check the user and the password, or the token, in this command's profile or file."
+            }
+            None => how_to_log_in,
+        }
+    }
 }
 
 /// A blocking client of a JSON API. `Debug` shows only its URL.
 pub(super) struct RestClient {
     pub(super) url: String,
-    http: HttpClient,
+    pub(super) http: HttpClient,
 }
 
 impl RestClient {

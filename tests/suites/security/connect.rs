@@ -285,6 +285,7 @@ async fn the_commands_log_in_over_tls() {
     ] {
         let (found, text) = run(line.clone(), password);
         assert!(found == code && text.contains(expected), "{line}: {found} {text}");
+        assert_eq!(text.contains("Check the user and the password"), password == "wrong", "{text}");
     }
     node.stop().await;
 }

@@ -82,9 +82,9 @@ impl Api {
         };
         let failure = match status {
             400 => Failure::usage(message),
-            401 => Failure::new(message).hint(
+            401 => Failure::new(message).hint(self.rest.http.login_hint(
                 "Use --command-config, or --credentials to name a file with a user:password line.",
-            ),
+            )),
             _ => Failure::new(message),
         };
         Err(failure.multiline())

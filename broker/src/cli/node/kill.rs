@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use clap::Args;
 use odeon_kernel::Blocking;
-use odeon_model::config::ConfigMap;
 use serde_json::{Value, json};
 
 use super::super::connection::{ConfigFileArgs, Service};
@@ -46,8 +45,11 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
         None => format!("http://{}", console_address(given.trim_start_matches("http://"))?),
     };
     let (console, path) = (url.clone(), args.path);
-    let (status, answer) =
-        Blocking::Pool.run(move || ask(&console, &settings.properties, &path)).await?;
+    let request = move || {
+        let client = HttpClient::new(&console, &settings.properties, None, LIMIT)?;
+        ask(&client, &console, &path).map(|response| (client, response))
+    };
+    let (client, (status, answer)) = Blocking::Pool.run(request).await?;
     if status == 200 {
         let killed = answer["killed"].as_str().unwrap_or_default();
         return match args.json {
@@ -63,7 +65,7 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
         ),
     });
     Err(match status {
-        401 => failure.hint("Use --command-config to log in."),
+        401 => failure.hint(client.login_hint("Use --command-config to log in.")),
         403 if error.is_some_and(|error| error.contains("odeon.developer")) => {
             failure.hint("Start the node with --set odeon.developer.kill.actors=true.")
         }
@@ -73,8 +75,7 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
 }
 
 /// Sends the request, and returns the response's status and body.
-fn ask(url: &str, properties: &ConfigMap, path: &str) -> Result<(u16, Value), Failure> {
-    let client = HttpClient::new(url, properties, None, LIMIT)?;
+fn ask(client: &HttpClient, url: &str, path: &str) -> Result<(u16, Value), Failure> {
     let console = url.trim_start_matches("http://");
     let failed = |error: ureq::Error| {
         Failure::new(format!("cannot reach the console at {console}: {error}")).hint(
