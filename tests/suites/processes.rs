@@ -11,7 +11,7 @@ use bytes::Bytes;
 use odeon_client::{
     Client, ClientConfig, Isolation, NewTopic, ProducerConfig, Record, parse_addresses,
 };
-use odeon_launcher::{NodeFiles, Process};
+use odeon_launcher::{NodeFiles, Process, poll};
 use odeon_tests::process::{ClusterProcess, binary, run_json};
 use tokio::time::timeout;
 
@@ -350,15 +350,12 @@ fn controllers_that_joined_by_themselves_find_each_other_after_all_were_down() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let nodes: Vec<Process> = (1..=4).map(start).collect();
     runtime.block_on(async { create(&at(&broker).await, "joined", 1).await });
-    let begun = std::time::Instant::now();
-    loop {
-        let printed = run_json(&broker, &["cluster", "status"]);
-        let voters = printed.as_ref().map(|status| &status["quorum"]["voters"]);
-        if voters == Ok(&serde_json::json!([1, 2, 3])) {
-            break;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(60), "{printed:?}");
-    }
+    let joined = poll(Duration::from_secs(60), || {
+        let status = run_json(&broker, &["cluster", "status"])?;
+        let all_vote = status["quorum"]["voters"] == serde_json::json!([1, 2, 3]);
+        if all_vote { Ok(()) } else { Err(status.to_string()) }
+    });
+    joined.expect("all three controllers become voters");
     drop(nodes);
     let _nodes: Vec<Process> = (1..=4).map(start).collect();
     runtime.block_on(async { produce(&at(&broker).await, "joined", 0, "one").await });

@@ -15,6 +15,7 @@ use odeon_client::{
     TransactionalProducer,
 };
 use odeon_kernel::Rng;
+use odeon_launcher::poll_every;
 use odeon_model::{NodeId, TopicPartition};
 use odeon_tests::process::ClusterProcess;
 use tokio::runtime::Runtime;
@@ -88,15 +89,10 @@ fn a_transactional_copy_has_each_record_once_across_node_failures() {
     });
     let committed = || copies.each_ref().map(|(_, work, _)| work.committed.load(Ordering::Relaxed));
     let until_more = |than: [u64; 3]| {
-        let since = Instant::now();
-        while committed().iter().zip(than).any(|(now, than)| *now < than + 3) {
-            let is_well = since.elapsed() < LIMIT
-                && copies
-                    .iter()
-                    .all(|(_, _, copiers)| copiers.iter().all(|one| !one.is_finished()));
-            assert!(is_well, "nothing is copied any more: {copies:?}");
-            std::thread::sleep(INTERVAL);
-        }
+        let has_more = || committed().iter().zip(than).all(|(now, than)| *now >= than + 3);
+        let copiers = || copies.iter().flat_map(|(_, _, copiers)| copiers);
+        poll_every(INTERVAL, LIMIT, || has_more() || copiers().any(JoinHandle::is_finished));
+        assert!(has_more(), "nothing is copied any more: {copies:?}");
     };
     until_more([0; 3]);
     for round in 0..rounds {

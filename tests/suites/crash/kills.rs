@@ -87,20 +87,16 @@ fn sigkill_under_load_loses_and_duplicates_no_acknowledged_record() {
 
 /// Waits until more than `acked` records are acknowledged, and returns their number.
 pub(super) fn acked_beyond(load: &mut Load, acked: u64, mut meanwhile: impl FnMut()) -> u64 {
-    let waiting = Instant::now();
-    loop {
-        let now = load.count("acked");
-        if now > acked {
-            return now;
+    let mut now = acked;
+    poll_every(Duration::from_millis(5), Duration::from_secs(60), || {
+        now = load.count("acked");
+        if now <= acked {
+            meanwhile();
         }
-        assert!(
-            waiting.elapsed() < Duration::from_secs(60),
-            "nothing is acknowledged after a restart: {}",
-            load.ask("status")
-        );
-        meanwhile();
-        sleep(Duration::from_millis(5));
-    }
+        now > acked
+    });
+    assert!(now > acked, "nothing is acknowledged after a restart: {}", load.ask("status"));
+    now
 }
 
 /// The log file that partition `index` appends to.

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use odeon_launcher::poll_every;
 use serde::Deserialize;
 
 use super::rows::{Neighbour, Row};
@@ -71,16 +72,11 @@ pub(crate) fn program(package: &str) -> Result<PathBuf> {
 
 /// Waits until the JIT compilers of these processes are idle: they work through their queues after a load has ended.
 pub(crate) fn await_compilers(pids: &[u32]) {
-    let began = Instant::now();
     let mut before = 0.0;
-    while began.elapsed() < COMPILER_TIMEOUT {
+    poll_every(Duration::from_millis(400), COMPILER_TIMEOUT, || {
         let now = threads_cpu_s(pids, &[COMPILER_THREADS]);
-        if now - before < 0.025 {
-            return;
-        }
-        before = now;
-        sleep(Duration::from_millis(400));
-    }
+        now - std::mem::replace(&mut before, now) < 0.025
+    });
 }
 
 impl Load<'_> {
