@@ -236,11 +236,7 @@ impl Actor for PartitionLeader {
             doubtful_until: now + IN_FLIGHT * u32::from(has_predecessor),
             held_until: Duration::ZERO,
         };
-        let has_ended = partition.leader_epoch > leading.arguments.leader_epoch;
-        if has_ended || leading.arguments.restarts.is_transferring(now) {
-            // The next leader would lack an `acks=1` write that is acknowledged now.
-            leading.begin_transfer(&myself);
-        }
+        leading.resume_transfer(&myself, &partition);
         leading.begin_guards()?;
         leading.publish_replicas();
         leading.publish();

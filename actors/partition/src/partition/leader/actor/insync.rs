@@ -149,6 +149,19 @@ impl Leading {
         self.isr_check_scheduled = was_scheduled;
     }
 
+    /// Makes a restarted leader hold `acks=1` writes if an election was announced or has happened, because the next
+    /// leader would lack them.
+    pub(super) fn resume_transfer(
+        &mut self,
+        myself: &ActorRef<LeaderMsg>,
+        current: &PartitionImage,
+    ) {
+        let LeaderArguments { leader_epoch, restarts, clock, .. } = &self.arguments;
+        if current.leader_epoch > *leader_epoch || restarts.is_transferring(clock.monotonic()) {
+            self.begin_transfer(myself);
+        }
+    }
+
     fn log_isr_change(&self, wanted: &IsrRequest) {
         let (partition, isr) = (self.arguments.log.partition(), self.decide.isr());
         let new: Vec<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect();
