@@ -6,7 +6,7 @@ use std::time::Duration;
 use odeon_kernel::Disk;
 use odeon_metadata::MetadataImage;
 use odeon_tests::cluster::TestTopic;
-use odeon_tests::{ClusterBuilder, TestCluster, poll_every};
+use odeon_tests::{ClusterBuilder, TestCluster};
 
 use super::threads;
 
@@ -40,9 +40,13 @@ fn epoch(image: &MetadataImage) -> i32 {
 /// Waits until the segment is identical on all disks.
 async fn equal(cluster: &TestCluster) {
     let read = |id| cluster.disk(id).read(Path::new(FILE)).unwrap();
-    let are_equal = || read(1) == read(2) && read(2) == read(3);
-    let (interval, limit) = (Duration::from_millis(1), Duration::from_secs(60));
-    assert!(poll_every(&cluster.clock(), interval, limit, are_equal).await, "the disks differ");
+    for _ in 0..10_000 {
+        if read(1) == read(2) && read(2) == read(3) {
+            return;
+        }
+        cluster.clock().sleep(Duration::from_millis(1)).await;
+    }
+    panic!("the disks differ");
 }
 
 async fn another_leads(cluster: &TestCluster, former: i32) {

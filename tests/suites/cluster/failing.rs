@@ -103,7 +103,7 @@ fn a_restarted_leader_uses_the_current_isr() {
         assert!(kill(&cluster, leader, LEADER).await);
         // With the ISR from the start of its epoch, the leader would wait for the killed follower.
         orders.produce(0, "between").await;
-        let status = leader_status(&cluster, leader, |_| true).await;
+        let status = leader_handle(&cluster, leader).status().await.expect("a leader");
         assert_eq!(status.isr, partition(&cluster, leader).isr);
         assert!(!status.isr.contains(&late), "{status:?}");
         cluster.restart(late).await;
@@ -137,7 +137,7 @@ fn a_restarted_leader_that_began_as_the_only_replica_waits_for_its_new_follower(
         leader_status(&cluster, leader, |_| true).await;
         let high_watermark = log.view().high_watermark();
         // The ISR is read last, because the follower may be fenced meanwhile.
-        let isr = leader_status(&cluster, leader, |_| true).await.isr;
+        let isr = leader_handle(&cluster, leader).status().await.unwrap().isr;
         assert!(high_watermark == 1 || isr == [leader], "{high_watermark} with the ISR {isr:?}");
         cluster.heal();
         cluster.shutdown().await;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_actors::node::OFFSETS_TOPIC;
 use odeon_records::BatchBuilder;
+use odeon_tests::TestNode;
 use odeon_tests::node::NodeBuilder;
-use odeon_tests::{TestNode, poll};
 
 use super::commits::{commit, committed};
 
@@ -20,11 +20,13 @@ fn largest(node: &TestNode, topic: &str) -> u64 {
 }
 
 async fn until_small(node: &TestNode, topic: &str, bytes: u64) {
-    let is_small = async || match largest(node, topic) {
-        size_bytes if size_bytes < bytes => Ok(()),
-        size_bytes => Err(size_bytes),
-    };
-    poll(&format!("{topic} takes under {bytes} bytes"), Duration::from_secs(60), is_small).await;
+    for _ in 0..500 {
+        if largest(node, topic) < bytes {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    panic!("{topic} still takes {} bytes", largest(node, topic));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

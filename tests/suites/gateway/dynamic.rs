@@ -11,7 +11,7 @@ use odeon_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataRequest,
 };
 use odeon_tests::records::batch;
-use odeon_tests::{RawConnection, TestNode, poll};
+use odeon_tests::{RawConnection, TestNode};
 
 /// Sets a config for all brokers, and returns the error code.
 async fn set(connection: &mut RawConnection, name: &str, value: &str) -> ErrorCode {
@@ -197,9 +197,11 @@ async fn flush_messages_and_flush_ms_sync_a_page_cache_topic() {
 }
 
 async fn until_on_disk(node: &TestNode, topic: &str, end: i64) {
-    let is_on_disk = async || match on_disk(node, topic) {
-        offset if offset == end => Ok(()),
-        offset => Err(offset),
-    };
-    poll(&format!("{topic} is on disk up to {end}"), Duration::from_secs(60), is_on_disk).await;
+    for _ in 0..2_000 {
+        if on_disk(node, topic) == end {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    panic!("{topic} is on disk up to {}", on_disk(node, topic));
 }

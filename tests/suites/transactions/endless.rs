@@ -4,7 +4,7 @@ use odeon_actors::node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use odeon_model::NodeId;
 use odeon_tests::cluster::Protocol;
 use odeon_tests::requests::committed_request;
-use odeon_tests::{ClusterBuilder, TestCluster, poll_every};
+use odeon_tests::{ClusterBuilder, TestCluster};
 
 use super::{PAUSE, producer};
 use crate::cluster::threads;
@@ -30,9 +30,14 @@ fn size_bytes(cluster: &TestCluster, topic: &str) -> u64 {
 }
 
 async fn until_small(cluster: &TestCluster, topic: &str) {
-    let is_small = || size_bytes(cluster, topic) < LEFT_BYTES;
-    let has_shrunk = poll_every(&cluster.clock(), PAUSE, 12_000 * PAUSE, is_small).await;
-    assert!(has_shrunk, "{topic} still takes {} bytes", size_bytes(cluster, topic));
+    for _ in 0..2_000 {
+        if size_bytes(cluster, topic) < LEFT_BYTES {
+            return;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    let size_bytes = size_bytes(cluster, topic);
+    panic!("{topic} still takes {size_bytes} bytes");
 }
 
 async fn committed(cluster: &TestCluster) -> i64 {
