@@ -7,7 +7,7 @@
 //! | [`controller`], [`producer_ids`] | ClusterController | `actors/controller` |
 //! | [`partition`] | PartitionLeader, PartitionFollower, ReplicaFetcher | `actors/partition` |
 //! | [`storage`], [`cleaner`], [`mover`] | Storage, Cleaner, Mover | `actors/partition` |
-//! | [`coordinators`], [`group`], [`transaction`] | GroupCoordinator, TransactionCoordinator | `actors/coordinators` |
+//! | [`coordinators`], [`group`], [`transaction`] | GroupCoordinator, TransactionCoordinator | `actors/group` |
 //! | [`tiering`], [`share_partition`] | Archiver, RemoteCache, OffsetArchiver, SharePartition | this one |
 //! | [`quorum_guard`], [`peer_links`], [`broker`] | QuorumGuard, BrokerActor | this one |
 //! | [`node`], [`lag`] | None: the handles and measurements for the network layer | this one |

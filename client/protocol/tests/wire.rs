@@ -1,14 +1,14 @@
 //! Every request and response: bytes made from the schemas read and write back.
 #![allow(missing_docs, unreachable_pub, missing_debug_implementations)]
 
-#[path = "../../codec/tests/wire/checks.rs"]
+#[path = "../../schema/tests/wire/checks.rs"]
 mod checks;
 #[path = "wire/frames.rs"]
 mod frames;
 #[cfg(feature = "kafka-protocol")]
 #[path = "wire/other_implementation.rs"]
 mod other_implementation;
-#[path = "../../codec/tests/wire/sampler.rs"]
+#[path = "../../schema/tests/wire/sampler.rs"]
 mod sampler;
 
 use checks::codec;

@@ -161,7 +161,7 @@ const LAYERS: &[(&[&str], &str)] = &[
         &[
             "actors/controller/src/",
             "actors/partition/src/",
-            "actors/coordinators/src/",
+            "actors/group/src/",
             "actors/src/",
         ],
         "refusal schemas_topic internal_topics settings limits balancer_mode balancer_moves restrictions \
@@ -525,7 +525,7 @@ mod tests {
             ("misc.rs", "", 1),
             ("/src/tiering/read.rs", "use crate::partition::Route;", 0),
             ("/src/tiering/read.rs", "use crate::node::NodeHandle;", 1),
-            ("/coordinators/src/group.rs", "use crate::transaction::child;", 1),
+            ("/group/src/group.rs", "use crate::transaction::child;", 1),
         ] {
             let mut faults = Vec::new();
             let root = if file.starts_with('/') { "" } else { "/log/src/" };

@@ -12,13 +12,13 @@ use crate::sh::Result;
 
 /// The folders that hold nothing but generated files.
 pub(super) const FOLDERS: [&str; 2] =
-    ["client/codec/src/generated", "client/protocol/src/messages"];
+    ["client/schema/src/generated", "client/protocol/src/messages"];
 
-const RECORDS: &str = "client/codec/src/generated";
+const RECORDS: &str = "client/schema/src/generated";
 const MESSAGES: &str = "client/protocol/src/messages";
 const API_KEY: &str = "client/protocol/src/api_key.rs";
-const TABLE: &str = "client/codec/tests/wire/schemas.txt";
-const RECORD_LIST: &str = "client/codec/tests/wire/records.rs";
+const TABLE: &str = "client/schema/tests/wire/schemas.txt";
+const RECORD_LIST: &str = "client/schema/tests/wire/records.rs";
 
 /// The record modules and what they are about.
 const GROUPS: [(&str, &str); 5] = [
