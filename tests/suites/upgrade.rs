@@ -53,6 +53,7 @@ impl Release {
     const SECOND: Self = Self { commit: "2be55e4", has_services: true, ..Self::FIRST };
     const THIRD: Self = Self { commit: "205f46aa", has_services: true, has_features: true };
     const FOURTH: Self = Self { commit: "c33607ad", ..Self::THIRD };
+    const FIFTH: Self = Self { commit: "d7520ae2", ..Self::THIRD };
 
     /// The release of [`released_binary`]. The first two print the same version, so their commands tell them apart.
     pub fn of_binary() -> Self {
@@ -63,6 +64,7 @@ impl Release {
             Some("0.1.0") => Self::FIRST,
             Some("0.1.1") => Self::THIRD,
             Some("0.1.2") => Self::FOURTH,
+            Some("0.1.3") => Self::FIFTH,
             _ => panic!("not a release: {version}"),
         }
     }

@@ -9,11 +9,12 @@ use crate::cargo;
 use crate::compat::broker::fresh;
 use crate::sh::{self, Result};
 
-/// The commits of releases 0.1.0-alpha, 0.1.0, 0.1.1 and 0.1.2.
-pub(crate) const COMMITS: [&str; 4] = ["df8bc90", FIRST_WITH_CONNECT, LAST_WITHOUT_MIRROR, LAST];
+/// The commits of releases 0.1.0-alpha, 0.1.0, 0.1.1, 0.1.2 and 0.1.3.
+pub(crate) const COMMITS: [&str; 5] =
+    ["df8bc90", FIRST_WITH_CONNECT, LAST_WITHOUT_MIRROR, "c33607ad", LAST];
 pub(crate) const FIRST_WITH_CONNECT: &str = "2be55e4";
 pub(crate) const LAST_WITHOUT_MIRROR: &str = "205f46aa";
-pub(crate) const LAST: &str = "c33607ad";
+pub(crate) const LAST: &str = "d7520ae2";
 
 /// The crates that the released examples import.
 const IMPORTS: [&str; 14] = [
