@@ -173,7 +173,6 @@ pub(crate) fn decode<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::iter::zip;
 
     fn member(id: &str, instance: Option<&str>, topics: &[&str]) -> Subscriber {
         Subscriber {
@@ -198,9 +197,8 @@ mod tests {
         let members = [member("b", None, &["t", "u"]), member("a", None, &["t", "u"])];
         let partitions = [("t".to_owned(), 3), ("u".to_owned(), 2)].into();
         let expected = [("a", "t-0 t-1 u-0"), ("b", "t-2 u-1")];
-        for (got, want) in zip(shown(&assign(&members, &partitions)), expected) {
-            assert_eq!((got.0.as_str(), got.1.as_str()), want);
-        }
+        let expected = expected.map(|(id, assigned)| (id.to_owned(), assigned.to_owned()));
+        assert_eq!(shown(&assign(&members, &partitions)), expected);
     }
 
     #[test]
