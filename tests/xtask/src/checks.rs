@@ -80,6 +80,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("fuzz", "--group core --seconds 3"),
     ("rustdoc", ""),
     ("portable check", ""),
+    ("portable arm64", ""),
     ("package --crates", ""),
     ("release --licences", ""),
     ("release --api", ""),
@@ -100,6 +101,31 @@ pub(crate) struct Arguments {
     /// Print the commands instead of running them
     #[arg(long)]
     list: bool,
+    /// Run one of several equal parts of the checks, such as 2/8
+    #[arg(long, default_value = "1/1", value_parser = Shard::parse, conflicts_with = "checks")]
+    shard: Shard,
+}
+
+/// Every `count`th check, starting with check `number`. This spreads the expensive ones at the end of the list.
+#[derive(Debug, Clone, Copy)]
+struct Shard {
+    number: usize,
+    count: usize,
+}
+
+impl Shard {
+    fn parse(text: &str) -> std::result::Result<Self, &'static str> {
+        match text.split_once('/').map(|(number, count)| (number.parse(), count.parse())) {
+            Some((Ok(number), Ok(count))) if (1..=count).contains(&number) => {
+                Ok(Self { number, count })
+            }
+            _ => Err("expected NUMBER/COUNT, with a number from 1 to the count"),
+        }
+    }
+
+    fn checks(self) -> impl Iterator<Item = &'static (&'static str, &'static str)> {
+        CHECKS.iter().skip(self.number - 1).step_by(self.count)
+    }
 }
 
 /// Runs every selected check, also after a failure.
@@ -113,7 +139,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         sh::run(&mut cargo::command("test --quiet --workspace --no-run"))?;
     }
     let mut failed = Vec::new();
-    for (name, short) in CHECKS.iter().filter(|(name, _)| is_selected(*name)) {
+    for (name, short) in arguments.shard.checks().filter(|(name, _)| is_selected(*name)) {
         if arguments.short && *short == FULL_ONLY {
             println!("skipped, because it has no short form: {name}");
             continue;
@@ -152,6 +178,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
 pub(crate) fn rustdoc() -> Result<()> {
     sh::run(Command::new(sh::root().join(".ci/rust-lint")).arg("--doc"))
+}
+
+#[test]
+fn every_check_is_in_exactly_one_shard() {
+    let shards = ["1/3", "2/3", "3/3"].map(|text| Shard::parse(text).unwrap());
+    let selected: Vec<_> = shards.into_iter().flat_map(Shard::checks).collect();
+    assert_eq!(selected.len(), CHECKS.len());
+    assert!(CHECKS.iter().all(|check| selected.contains(&check)));
+    for invalid in ["0/3", "4/3", "1/0", "1", "a/b"] {
+        assert!(Shard::parse(invalid).is_err(), "{invalid}");
+    }
 }
 
 #[test]

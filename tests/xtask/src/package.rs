@@ -1,7 +1,7 @@
 //! `cargo xtask package`: a tarball and a Debian package, from the binary and the files in `broker/packaging`.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -34,6 +34,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return crates::check();
     }
     let binary = compat::odeon("dist")?;
+    // An emulator may run a foreign binary, but the packages get this machine's architecture and libraries.
+    if elf_machine(&binary)? != elf_machine(&std::env::current_exe()?)? {
+        let architecture = std::env::consts::ARCH;
+        return Err(format!(
+            "{} is not built for this machine's architecture, {architecture}",
+            binary.display()
+        )
+        .into());
+    }
     let version = text(Command::new(&binary).arg("--version"))?;
     if version.split(' ').nth(1) != Some(VERSION) {
         return Err(format!("{} is {version}, not odeon {VERSION}", binary.display()).into());
@@ -42,6 +51,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     println!("{}", tarball(&binary, &output)?.display());
     println!("{}", debian_package(&binary, &output)?.display());
     Ok(())
+}
+
+/// Returns the field `e_machine` of an executable's ELF header.
+fn elf_machine(binary: &Path) -> Result<[u8; 2]> {
+    const OFFSET: u64 = 18;
+    let mut machine = [0; 2];
+    File::open(binary)
+        .and_then(|file| file.read_exact_at(&mut machine, OFFSET))
+        .map_err(|error| format!("{}: {error}", binary.display()))?;
+    Ok(machine)
 }
 
 fn tarball(binary: &Path, output: &Path) -> Result<PathBuf> {

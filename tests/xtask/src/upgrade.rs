@@ -8,7 +8,7 @@ use crate::{crash, released};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Set ODEON_RELEASED_BINARY to test only that build of a released commit.")]
 pub(crate) struct Arguments {
-    /// Rewrite the data fixture in tests/suites/upgrade with the released binary instead
+    /// Write the data fixture of the last release, or of the given binary, to tests/suites/upgrade instead
     #[arg(long)]
     write_fixture: bool,
 }
@@ -19,7 +19,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         false => "crash::upgrade",
     };
     let mut binaries = Vec::new();
-    for commit in released::commits() {
+    // The fixtures of earlier releases must stay as they are.
+    let is_selected = |commit: &&str| !arguments.write_fixture || *commit == released::LAST;
+    for commit in released::commits().filter(is_selected) {
         binaries.push(released::binary(commit)?);
     }
     // A given binary replaces all of them.
