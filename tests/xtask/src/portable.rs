@@ -1,6 +1,8 @@
-//! `cargo xtask portable`: what can be checked for macOS on a Linux machine.
+//! `cargo xtask portable`: what can be checked for macOS and arm64 on Linux on x86-64.
 
-use std::path::PathBuf;
+mod arm64;
+
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
@@ -16,7 +18,7 @@ const C_PACKAGES: [&str; 4] = ["aws-lc-sys", "libmimalloc-sys", "lz4-sys", "zstd
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Run only this part
+    /// Run only this part [default: check and test]
     #[arg(value_enum)]
     part: Option<Part>,
     /// Run only the unit tests and suites whose names contain one of these
@@ -29,9 +31,14 @@ enum Part {
     Check,
     /// Run the tests with the fallbacks that macOS uses
     Test,
+    /// Exchange data with a node for arm64 under qemu-user. ODEON_ARM64_BINARY names a binary instead of building one
+    Arm64,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    if arguments.part == Some(Part::Arm64) {
+        return arm64::check();
+    }
     if arguments.part != Some(Part::Test) {
         check()?;
         println!("the workspace type-checks for {TARGET}");
@@ -49,8 +56,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 fn check() -> Result<()> {
     let mut cargo =
         cargo::separate(&format!("check --workspace --all-targets --keep-going --target {TARGET}"));
-    cargo.arg("--target-dir").arg(sh::target().join("portable"));
-    if let Some(rustc) = install_target()? {
+    let home = sh::target().join("portable");
+    cargo.arg("--target-dir").arg(&home);
+    if let Some(rustc) = install_target(TARGET, &home, CONDA_RUST, &format!("rust-std-{TARGET}"))? {
         cargo.env("RUSTC", rustc);
     }
     for (package, links) in c_libraries()? {
@@ -66,25 +74,30 @@ fn check() -> Result<()> {
     sh::run(&mut cargo)
 }
 
-/// Installs the target's standard library with rustup. Where rustup cannot download, installs a compiler from
-/// conda-forge and returns its path.
-fn install_target() -> Result<Option<PathBuf>> {
-    let prefix = std::path::absolute(sh::target().join("portable/rust"))?;
+/// Installs the target's standard library with rustup. Where rustup cannot download, installs that version of
+/// the compiler and of the package `library` from conda-forge below `home`, and returns the compiler's path.
+fn install_target(
+    target: &str,
+    home: &Path,
+    version: &str,
+    library: &str,
+) -> Result<Option<PathBuf>> {
+    let prefix = std::path::absolute(home.join("rust"))?;
     let rustc = prefix.join("bin/rustc");
     if rustc.exists() {
         return Ok(Some(rustc));
     }
     let mut rustup = Command::new("rustup");
-    rustup.args(["target", "add", TARGET]);
+    rustup.args(["target", "add", target]);
     if sh::run(rustup.current_dir(sh::root())).is_ok() {
         return Ok(None);
     }
-    eprintln!("rustup cannot add {TARGET}; installing Rust {CONDA_RUST} from conda-forge");
+    eprintln!("rustup cannot add {target}; installing Rust {version} from conda-forge");
     let mut micromamba = Command::new("micromamba");
     micromamba.args(["create", "--yes", "--quiet", "--channel", "conda-forge"]);
     micromamba.arg("--prefix").arg(&prefix);
-    micromamba.arg(format!("rust={CONDA_RUST}"));
-    sh::run(micromamba.arg(format!("rust-std-{TARGET}={CONDA_RUST}")))?;
+    micromamba.arg(format!("rust={version}"));
+    sh::run(micromamba.arg(format!("{library}={version}")))?;
     Ok(Some(rustc))
 }
 
