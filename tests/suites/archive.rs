@@ -8,12 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_actors::tiering::{Manifest, RemotePartition, StoreFaults};
 use odeon_kernel::Rng;
-use odeon_kernel::sim::{self, SimClock};
+use odeon_kernel::sim::SimClock;
 use odeon_log::Log;
 use odeon_model::{NodeId, TieredStats, TopicId, TopicPartition};
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::records::batch;
 use odeon_tests::{ClusterBuilder, TestCluster, poll_every};
+
+use crate::cluster::print_logs;
+use crate::deadlines::run_simulated;
 
 mod clones;
 mod deletion;
@@ -35,12 +38,10 @@ fn simulate<F>(builder: ClusterBuilder, test: impl FnOnce(TestCluster) -> F + Se
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    if std::env::var_os("RUST_LOG").is_some() {
-        let _ = tracing_subscriber::fmt::try_init();
-    }
+    print_logs();
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
     let builder = builder.simulated(&clock, &rng).tiered();
-    sim::run(&clock, &rng, Box::pin(async move { Box::pin(test(builder.start().await)).await }));
+    run_simulated(&clock, &rng, async move { Box::pin(test(builder.start().await)).await });
 }
 
 fn down() -> StoreFaults {

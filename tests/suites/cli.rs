@@ -3,14 +3,16 @@
 // Clocks and threads of a test are real.
 #![allow(clippy::disallowed_methods)]
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use odeon_launcher::poll_every;
-use odeon_tests::process::{NodeProcess, binary};
+use odeon_tests::process::{NodeProcess, Process, binary};
 use serde_json::Value;
+
+use crate::deadlines::{WAIT_LIMIT, wait_with_output};
 
 mod actors;
 mod administration;
@@ -42,7 +44,7 @@ pub fn odeon(arguments: &[&str], input: &str) -> Output {
         // A command that fails early does not read all of it.
         let _ = stdin.write_all(input.as_bytes());
     });
-    let output = child.wait_with_output().unwrap();
+    let output = wait_with_output(child);
     writer.join().unwrap();
     output
 }
@@ -188,26 +190,17 @@ fn errors_are_clear_and_have_their_exit_codes() {
 }
 
 /// Starts a node without a configuration file in `directory`. Returns it with its start-up output.
-fn bare_node(directory: &Path, arguments: &[&str]) -> (Child, String) {
-    let mut child = Command::new(binary())
-        .args(["--listen", "127.0.0.1:0"])
-        .args(arguments)
-        .current_dir(directory)
-        .env_remove("RUST_LOG")
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let mut line = String::new();
-    let mut stdout = BufReader::new(child.stdout.take().unwrap());
-    while !line.contains("Try:") && !line.starts_with('{') {
-        let read = stdout.read_line(&mut line).unwrap();
-        assert!(read > 0, "the node ended: {:?}", child.wait());
-        if line.starts_with('{') {
-            break;
-        }
+fn bare_node(directory: &Path, arguments: &[&str]) -> (Process, String) {
+    let mut command = Command::new(binary());
+    command.args(["--listen", "127.0.0.1:0"]).args(arguments);
+    command.current_dir(directory).env_remove("RUST_LOG");
+    let child = Process::start(&mut command, &directory.join("log")).unwrap();
+    let mut text = String::new();
+    while !text.contains("Try:") && !text.starts_with('{') {
+        text += &child.text_after("", WAIT_LIMIT).unwrap();
+        text.push('\n');
     }
-    (child, line)
+    (child, text)
 }
 
 fn signal(child: &Child, name: &str) {
@@ -222,7 +215,7 @@ fn an_unconfigured_node_prints_its_addresses_and_stops_on_a_signal() {
         assert!(text.contains(part), "{part}: {text}");
     }
     signal(&child, "TERM");
-    assert!(child.wait().unwrap().success());
+    assert!(child.exit(WAIT_LIMIT).unwrap().success());
     assert!(home.path().join("odeon-data/meta.properties").exists());
 
     let (mut child, text) = bare_node(home.path(), &["--json", "--console", "off"]);
@@ -232,7 +225,7 @@ fn an_unconfigured_node_prints_its_addresses_and_stops_on_a_signal() {
     let output = odeon(&["produce", "auto", "-b", bootstrap, "--json"], "hello\n");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     signal(&child, "INT");
-    assert!(child.wait().unwrap().success());
+    assert!(child.exit(WAIT_LIMIT).unwrap().success());
 }
 
 #[test]
@@ -242,7 +235,7 @@ fn two_signals_that_arrive_together_stop_a_node_cleanly() {
     for name in ["STOP", "TERM", "INT", "CONT"] {
         signal(&child, name);
     }
-    assert!(child.wait().unwrap().success());
+    assert!(child.exit(WAIT_LIMIT).unwrap().success());
     assert!(home.path().join("odeon-data/.kafka_cleanshutdown").exists());
 }
 
@@ -265,7 +258,7 @@ fn an_actor_is_killed_by_its_path_where_the_node_allows_it() {
     assert_eq!(code, Some(1), "{printed}");
     assert!(printed.contains("odeon.developer.kill.actors"), "{printed}");
     signal(&child, "TERM");
-    assert!(child.wait().unwrap().success());
+    assert!(child.exit(WAIT_LIMIT).unwrap().success());
 
     let (mut child, console, bootstrap) = start(&["--set", "odeon.developer.kill.actors=true"]);
     let run = |line: &str| {
@@ -296,7 +289,7 @@ fn an_actor_is_killed_by_its_path_where_the_node_allows_it() {
     let text = run("cluster status");
     assert!(text.contains(&format!("{} restarted", before + 2)), "{text}");
     signal(&child, "TERM");
-    assert!(child.wait().unwrap().success());
+    assert!(child.exit(WAIT_LIMIT).unwrap().success());
 }
 
 #[test]
@@ -304,20 +297,13 @@ fn a_consumer_stops_at_ctrl_c_with_all_it_read_committed() {
     let shell = Shell::new();
     shell.ok("topic create t --partitions 1", "");
     shell.ok("produce t", &lines(100));
-    let mut consumer = Command::new(binary())
-        .args(["consume", "t", "-g", "g", "--from", "beginning", "-b", &shell.bootstrap])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let mut stdout = BufReader::new(consumer.stdout.take().unwrap());
-    let mut line = String::new();
-    while line.trim() != "99" {
-        line.clear();
-        assert!(stdout.read_line(&mut line).unwrap() > 0);
-    }
+    let mut command = Command::new(binary());
+    command.args(["consume", "t", "-g", "g", "--from", "beginning", "-b", &shell.bootstrap]);
+    let mut consumer =
+        Process::start(&mut command, &shell.node.home().join("consumer.log")).unwrap();
+    while consumer.next_line(WAIT_LIMIT).unwrap() != "99" {}
     signal(&consumer, "INT");
-    assert!(consumer.wait().unwrap().success());
+    assert!(consumer.exit(WAIT_LIMIT).unwrap().success());
     let group = shell.json("group describe g --json");
     assert_eq!(group["offsets"][0]["offset"], 100);
     assert_eq!(group["members"], serde_json::json!([]));
@@ -348,14 +334,14 @@ fn produce_writes_its_input_once_and_in_order_across_node_kills() {
             }
         }
     });
-    is_reading.recv().unwrap();
+    is_reading.recv_timeout(WAIT_LIMIT).unwrap();
     for _ in 0..3 {
         std::thread::sleep(Duration::from_millis(200));
         shell.node.kill();
         shell.node.start_again();
     }
+    let output = wait_with_output(producer);
     feeder.join().unwrap();
-    let output = producer.wait_with_output().unwrap();
     assert!(output.status.success());
     let all = shell.ok("consume t --from beginning --until-end", "");
     let mut last = [None; 7];

@@ -1,4 +1,5 @@
-//! Three nodes in this process. Tests that limit a duration use simulated time.
+//! Three nodes in this process. Tests use simulated time, except for two basic failovers and those that race or
+//! block threads.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,6 +8,9 @@ use odeon_kernel::spawn;
 use odeon_model::ErrorCode;
 use odeon_tests::cluster::ops::AttemptError;
 use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
+
+use crate::deadlines::WAIT_LIMIT;
+use crate::durability::simulate;
 
 mod committed;
 mod compaction;
@@ -23,25 +27,44 @@ mod metrics;
 mod moves;
 mod streams_groups;
 
-/// Runs a test on a multi-threaded runtime, as in production. With `RUST_LOG` set, the nodes' logs are printed.
-pub(crate) fn threads(test: impl Future<Output = ()> + Send + 'static) {
+/// Prints the nodes' logs if `RUST_LOG` is set.
+pub(crate) fn print_logs() {
     if std::env::var_os("RUST_LOG").is_some() {
         // The subscriber is global, so only the first test of a process installs it.
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).try_init();
     }
+}
+
+/// Runs a test on a multi-threaded runtime, as in production.
+fn threads(test: impl Future<Output = ()> + Send + 'static) {
+    threads_within(WAIT_LIMIT, test);
+}
+
+/// Like [`threads`], with its own time limit.
+pub(crate) fn threads_within(limit: Duration, test: impl Future<Output = ()> + Send + 'static) {
+    print_logs();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    runtime.block_on(async { spawn(Box::pin(test)).await.unwrap() });
+    let result =
+        runtime.block_on(async { tokio::time::timeout(limit, spawn(Box::pin(test))).await });
+    // This precedes the panic, because dropping the runtime would wait for threads that a failed test left blocked.
     runtime.shutdown_background();
+    result.expect("the test timed out").unwrap();
+}
+
+/// Waits until every node has a log of `orders-0`. In a simulation, creating a topic waits only for its leaders.
+async fn until_all_have_orders(cluster: &TestCluster) {
+    let has_log = |id| cluster.log(id, "orders", 0).is_some();
+    cluster.until("every node has the log", |_| cluster.ids().all(has_log)).await;
 }
 
 #[test]
 fn three_nodes_become_one_cluster_and_spread_a_topic() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         assert!(cluster.controller().is_some());
         cluster.create_topic("orders", 6, 3).await;
+        until_all_have_orders(&cluster).await;
         let mut client = cluster.client("reader");
         for via in cluster.ids() {
             let mut leaders = BTreeSet::new();
@@ -56,8 +79,7 @@ fn three_nodes_become_one_cluster_and_spread_a_topic() {
 
 #[test]
 fn a_follower_redirects_a_fetch_beyond_its_log_to_the_leader() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
         let offset = orders.produce(0, "a").await;
         let leader = orders.leader(0).await;
@@ -67,7 +89,7 @@ fn a_follower_redirects_a_fetch_beyond_its_log_to_the_leader() {
             let found = loop {
                 match client.fetch(id, "orders", 0, offset, 100).await {
                     Ok((records, _)) if !records.is_empty() => break records,
-                    _ => tokio::time::sleep(Duration::from_millis(1)).await,
+                    _ => cluster.clock().sleep(Duration::from_millis(1)).await,
                 }
             };
             assert_eq!(found, [(offset, "a".to_owned())]);
@@ -128,8 +150,7 @@ fn a_killed_controller_is_replaced_and_its_partitions_too() {
 
 #[test]
 fn a_stopping_node_hands_over_its_leaderships() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 3, 3).await;
         orders.produce(0, "a").await;
         let leader = orders.leader(0).await;
@@ -148,7 +169,7 @@ fn a_stopping_node_hands_over_its_leaderships() {
 
 #[test]
 fn an_isolated_leader_is_replaced_within_seconds_and_acknowledges_nothing_more() {
-    crate::durability::simulate(ClusterBuilder::new(3), |cluster| async move {
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
         let first = orders.produce(0, "a").await;
         let leader = orders.leader(0).await;
@@ -196,8 +217,7 @@ fn an_isolated_leader_is_replaced_within_seconds_and_acknowledges_nothing_more()
 
 #[test]
 fn committed_offsets_survive_their_coordinator() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         cluster.create_topic("orders", 1, 3).await;
         let mut client = cluster.client("member");
         let coordinator = commit(&mut client, 7).await;
@@ -211,7 +231,7 @@ fn committed_offsets_survive_their_coordinator() {
                     break 'found offset;
                 }
             }
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            cluster.clock().sleep(Duration::from_millis(5)).await;
         };
         assert_eq!(found, 7);
         assert_ne!(commit(&mut client, 8).await, coordinator);
@@ -231,6 +251,6 @@ async fn commit(client: &mut ClusterClient, offset: i64) -> i32 {
                 return coordinator;
             }
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        client.cluster().clock().sleep(Duration::from_millis(5)).await;
     }
 }

@@ -17,6 +17,8 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, call};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::deadlines::in_time;
+
 mod failures;
 mod handles;
 mod hot_keys;
@@ -332,18 +334,21 @@ async fn a_rebalance_delivers_no_record_twice() {
         let producer = client.producer(Default::default()).unwrap();
         let (first, mut second) = (start(1), None);
         let (mut all, mut has_second) = (BTreeSet::new(), false);
-        while !has_second {
-            for partition in 0..2 {
-                let record = Record::to(TOPIC).partition(partition).value("x");
-                producer.send(record).await.unwrap();
+        in_time(async {
+            while !has_second {
+                for partition in 0..2 {
+                    let record = Record::to(TOPIC).partition(partition).value("x");
+                    producer.send(record).await.unwrap();
+                }
+                for _ in 0..2 {
+                    let (name, partition, offset) = next(&mut seen).await;
+                    has_second |= name == 2;
+                    assert!(all.insert((partition, offset)), "{all:?}");
+                }
+                second.get_or_insert_with(|| start(2));
             }
-            for _ in 0..2 {
-                let (name, partition, offset) = next(&mut seen).await;
-                has_second |= name == 2;
-                assert!(all.insert((partition, offset)), "{all:?}");
-            }
-            second.get_or_insert_with(|| start(2));
-        }
+        })
+        .await;
         first.stop().await;
         second.unwrap().stop().await;
         assert!(seen.try_recv().is_err());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_actors::controller::NewTopic;
-use odeon_kernel::sim::{self, SimClock};
+use odeon_kernel::sim::SimClock;
 use odeon_kernel::{Rng, spawn};
 use odeon_model::NodeId;
 use odeon_protocol::messages::delete_records_request::{
@@ -14,6 +14,9 @@ use odeon_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::cluster::ops::AttemptResult;
 use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
+
+use crate::cluster::print_logs;
+use crate::deadlines::run_simulated;
 
 mod admin;
 mod deleted_records;
@@ -34,10 +37,11 @@ pub(crate) fn simulate<F>(
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
+    print_logs();
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
     let builder = builder.simulated(&clock, &rng);
     let run = async move { Box::pin(test(builder.start().await)).await };
-    sim::run(&clock, &rng, Box::pin(run));
+    run_simulated(&clock, &rng, run);
 }
 
 /// Creates `orders` with one partition on these brokers.

@@ -20,6 +20,8 @@ use odeon_model::ErrorCode;
 use odeon_protocol::ApiKey;
 use odeon_tests::process::binary;
 
+use crate::deadlines::{WAIT_LIMIT, in_time, output_of};
+
 /// The number of nodes that are started and stopped in one process.
 const NODES: usize = 200;
 /// The memory that the second half of them may leak, in KiB. Per node, it is under a tenth of a running node's memory.
@@ -42,12 +44,15 @@ async fn read(client: &Client, topic: &str) -> Vec<u8> {
     let mut consumer = client
         .consumer(ConsumerConfig { reset: OffsetReset::Earliest, ..ConsumerConfig::default() });
     consumer.subscribe(GroupConfig::new("readers", vec![topic.to_owned()]));
-    let records = loop {
-        let records = consumer.poll(Duration::from_secs(10)).await.unwrap();
-        if !records.is_empty() {
-            break records;
+    let records = in_time(async {
+        loop {
+            let records = consumer.poll(Duration::from_secs(10)).await.unwrap();
+            if !records.is_empty() {
+                break records;
+            }
         }
-    };
+    })
+    .await;
     consumer.close().await.unwrap();
     records[0].value.as_deref().unwrap_or_default().to_vec()
 }
@@ -176,12 +181,15 @@ async fn a_node_with_full_storage_rejects_records_until_space_is_freed() {
     let producer = producer.unwrap();
     // The small records fill the space that the large ones leave.
     for size_bytes in [500_000, 1_000] {
-        let rejected = loop {
-            let record = Record::to("large").value(vec![b'x'; size_bytes]);
-            if let Err(rejected) = producer.send(record).await {
-                break rejected.to_string();
+        let rejected = in_time(async {
+            loop {
+                let record = Record::to("large").value(vec![b'x'; size_bytes]);
+                if let Err(rejected) = producer.send(record).await {
+                    break rejected.to_string();
+                }
             }
-        };
+        })
+        .await;
         assert!(rejected.contains("MB are free"), "{rejected}");
     }
     // Groups can still commit, and topics can be created and deleted.
@@ -191,7 +199,7 @@ async fn a_node_with_full_storage_rejects_records_until_space_is_freed() {
     assert!(matches!(&created.unwrap()[..], [(_, Ok(_))]));
     let deleted = admin.delete_topics(&["large"]).await;
     assert!(matches!(&deleted.unwrap()[..], [(_, Ok(()))]));
-    while producer.send(Record::to("small").value("x")).await.is_err() {}
+    in_time(async { while producer.send(Record::to("small").value("x")).await.is_err() {} }).await;
     producer.close().await;
     node.stop().await;
 }
@@ -250,11 +258,11 @@ fn nodes_come_and_go() {
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn stopped_nodes_leak_no_resources() {
     let places = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let output = odeon_launcher::ignored_test("embedded::nodes_come_and_go")
-        .current_dir(places[0].path())
-        .env("TMPDIR", places[1].path())
-        .output()
-        .unwrap();
+    let output = output_of(
+        odeon_launcher::ignored_test("embedded::nodes_come_and_go")
+            .current_dir(places[0].path())
+            .env("TMPDIR", places[1].path()),
+    );
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains("1 passed"), "{text}");
     for place in places {
@@ -276,7 +284,7 @@ fn an_ephemeral_node_prints_its_address_and_exits_with_its_parent() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(write_and_read(ready["bootstrap"].as_str().unwrap(), "one"));
     drop(shell.stdin.take());
-    shell.wait().unwrap();
+    shell.exit(WAIT_LIMIT).unwrap();
     // The node holds the other end of the pipe until it exits.
     let end = std::iter::repeat_with(|| shell.next_line(READY_LIMIT)).find_map(Result::err);
     assert_eq!(end, Some(RecvTimeoutError::Disconnected), "the node outlives its parent: {ready}");

@@ -15,6 +15,7 @@ mod client_machine;
 mod cluster;
 mod connect;
 mod crash;
+mod deadlines;
 mod delivery;
 mod durability;
 mod embedded;

@@ -15,6 +15,7 @@ use odeon_launcher::{NodeFiles, Process, poll};
 use odeon_tests::process::{ClusterProcess, binary, run_json};
 use tokio::time::timeout;
 
+use crate::deadlines::WAIT_LIMIT;
 use crate::upgrade::read_partition;
 
 /// Longer than anything here may take, a session time-out included.
@@ -268,14 +269,12 @@ fn separate_controllers_and_brokers_form_a_cluster() {
         create(&client, "apart", 2).await;
         produce(&client, "apart", 0, "one").await;
     });
-    let status = loop {
+    let status = poll(WAIT_LIMIT, || {
         // On a busy machine the controllers may just be electing.
-        match run_json(&brokers, &["cluster", "status"]) {
-            Ok(status) => break status,
-            Err(printed) if printed.contains("NOT_LEADER_OR_FOLLOWER") => {}
-            Err(printed) => panic!("{printed}"),
-        }
-    };
+        run_json(&brokers, &["cluster", "status"])
+            .inspect_err(|printed| assert!(printed.contains("NOT_LEADER_OR_FOLLOWER"), "{printed}"))
+    });
+    let status = status.unwrap();
     assert_eq!(status["quorum"]["voters"], serde_json::json!([1, 2, 3]));
     let roles = |id: usize| status["nodes"][id - 1]["roles"].clone();
     assert_eq!(roles(5), serde_json::json!(["broker"]), "{status}");

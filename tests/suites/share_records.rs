@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use odeon_actors::share_partition::ShareStatistics;
 use odeon_kernel::Rng;
-use odeon_kernel::sim::{self, SimClock};
+use odeon_kernel::sim::SimClock;
 use odeon_model::{ErrorCode, NodeId, Uuid};
 use odeon_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -19,6 +19,7 @@ use odeon_tests::cluster::TestTopic;
 use odeon_tests::records::{batch, headers};
 use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
 
+use crate::deadlines::run_simulated;
 use crate::gateway::samples::share_records::{acknowledge, fetch};
 
 mod backoff;
@@ -51,11 +52,7 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(
 ) {
     let (clock, rng) = (SimClock::new(1_700_000_000_000), Arc::new(Rng::from_seed(1)));
     let builder = builder.simulated(&clock, &rng).tiered();
-    sim::run(
-        &clock,
-        &rng,
-        Box::pin(async move { Box::pin(test(Queue::start(builder).await)).await }),
-    );
+    run_simulated(&clock, &rng, async move { Box::pin(test(Queue::start(builder).await)).await });
 }
 
 fn set_request(key: &str, value: &str) -> m::IncrementalAlterConfigsRequest {

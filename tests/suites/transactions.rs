@@ -10,7 +10,7 @@ use odeon_tests::cluster::{Protocol, TransactionalProducer, read_committed};
 use odeon_tests::requests::committed_request;
 use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
 
-use crate::cluster::threads;
+use crate::durability::simulate;
 
 mod bank;
 mod endless;
@@ -19,13 +19,14 @@ const BOTH: [Protocol; 2] = [Protocol::Classic, Protocol::Second];
 const TIMEOUT_MS: i32 = 60_000;
 const PAUSE: Duration = Duration::from_millis(5);
 
-async fn start() -> TestCluster {
-    let cluster = ClusterBuilder::new(3)
-        .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "100")
-        .start()
-        .await;
-    cluster.create_topic("t", 3, 3).await;
-    cluster
+/// Runs `test` on a simulated cluster that has the topic `t`.
+fn with_topic<F: Future<Output = ()> + Send + 'static>(test: fn(TestCluster) -> F) {
+    let builder = ClusterBuilder::new(3)
+        .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "100");
+    simulate(builder, move |cluster| async move {
+        cluster.create_topic("t", 3, 3).await;
+        Box::pin(test(cluster)).await;
+    });
 }
 
 async fn producer(cluster: &TestCluster, id: &str, protocol: Protocol) -> TransactionalProducer {
@@ -43,7 +44,7 @@ async fn committed(cluster: &TestCluster) -> Vec<String> {
             let via = cluster.running()[0];
             match read_committed(&mut client, via, "t", partition).await {
                 Some(values) => break values,
-                None => tokio::time::sleep(PAUSE).await,
+                None => cluster.clock().sleep(PAUSE).await,
             }
         });
     }
@@ -59,7 +60,7 @@ async fn until_committed(cluster: &TestCluster, expected: &[&str]) {
         if seen == expected {
             return;
         }
-        tokio::time::sleep(PAUSE).await;
+        cluster.clock().sleep(PAUSE).await;
     }
     panic!("{seen:?}, not {expected:?}");
 }
@@ -71,8 +72,7 @@ fn coordinator(cluster: &TestCluster, id: &str) -> NodeId {
 
 #[test]
 fn committed_records_become_visible_and_aborted_ones_never_do() {
-    threads(async {
-        let cluster = start().await;
+    with_topic(|cluster| async move {
         let mut expected = Vec::new();
         for protocol in BOTH {
             let name = format!("{protocol:?}");
@@ -99,8 +99,7 @@ fn committed_records_become_visible_and_aborted_ones_never_do() {
 
 #[test]
 fn a_new_producer_with_the_same_id_fences_the_old_one() {
-    threads(async {
-        let cluster = start().await;
+    with_topic(|cluster| async move {
         for (index, protocol) in BOTH.into_iter().enumerate() {
             let id = format!("{protocol:?}");
             let mut old = producer(&cluster, &id, protocol).await;
@@ -122,8 +121,7 @@ fn a_new_producer_with_the_same_id_fences_the_old_one() {
 
 #[test]
 fn a_transaction_that_takes_too_long_is_aborted() {
-    threads(async {
-        let cluster = start().await;
+    with_topic(|cluster| async move {
         for (index, protocol) in BOTH.into_iter().enumerate() {
             let mut slow = TransactionalProducer::new(&cluster, "slow", protocol);
             slow.take_over(2_000).await.unwrap();
@@ -147,7 +145,7 @@ async fn offsets(client: &mut ClusterClient, group: &str) -> (ErrorCode, i64, i6
     let via = client.cluster().running()[0];
     loop {
         let Ok(coordinator) = client.find_coordinator(via, group).await else {
-            tokio::time::sleep(PAUSE).await;
+            client.cluster().clock().sleep(PAUSE).await;
             continue;
         };
         let plain = committed_request(group, ("t", 0));
@@ -164,13 +162,13 @@ async fn offsets(client: &mut ClusterClient, group: &str) -> (ErrorCode, i64, i6
             let code = ErrorCode::from_code(stable.error_code);
             return (code, stable.committed_offset, any.committed_offset);
         }
+        client.cluster().clock().sleep(PAUSE).await;
     }
 }
 
 #[test]
 fn offsets_of_a_transaction_count_once_it_is_committed() {
-    threads(async {
-        let cluster = start().await;
+    with_topic(|cluster| async move {
         let mut client = cluster.client("reader");
         for protocol in BOTH {
             let group = format!("{protocol:?}");
@@ -180,13 +178,13 @@ fn offsets_of_a_transaction_count_once_it_is_committed() {
             assert_eq!(offsets(&mut client, &group).await, (unstable, -1, -1));
             producer.end(true).await.unwrap();
             while offsets(&mut client, &group).await != (ErrorCode::None, 5, 5) {
-                tokio::time::sleep(PAUSE).await;
+                cluster.clock().sleep(PAUSE).await;
             }
             producer.commit_offset(&group, ("t", 0), 9).await.unwrap();
             assert_eq!(offsets(&mut client, &group).await, (unstable, -1, 5));
             producer.end(false).await.unwrap();
             while offsets(&mut client, &group).await != (ErrorCode::None, 5, 5) {
-                tokio::time::sleep(PAUSE).await;
+                cluster.clock().sleep(PAUSE).await;
             }
         }
         cluster.shutdown().await;
@@ -195,8 +193,7 @@ fn offsets_of_a_transaction_count_once_it_is_committed() {
 
 #[test]
 fn a_transaction_outlives_its_coordinator_and_the_leaders_of_its_partitions() {
-    threads(async {
-        let cluster = start().await;
+    with_topic(|cluster| async move {
         for protocol in BOTH {
             let id = format!("{protocol:?}");
             let mut producer = producer(&cluster, &id, protocol).await;
@@ -228,8 +225,7 @@ fn a_transaction_outlives_its_coordinator_and_the_leaders_of_its_partitions() {
 
 #[test]
 fn an_open_transaction_is_described() {
-    threads(async {
-        let cluster = start().await;
+    with_topic(|cluster| async move {
         let mut producer = producer(&cluster, "seen", Protocol::Second).await;
         producer.send("t", 2, "x").await.unwrap();
         let mut client = cluster.client("looker");

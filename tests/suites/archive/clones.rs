@@ -34,7 +34,7 @@ fn with_copy<F>(
         let copy = Tiered { topic: cluster.topic(TOPIC), cluster, id: original.id };
         Box::pin(test(original, copy)).await;
     };
-    sim::run(&clock, &rng, Box::pin(run));
+    run_simulated(&clock, &rng, run);
 }
 
 #[test]

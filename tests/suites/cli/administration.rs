@@ -112,9 +112,9 @@ fn a_load_test_is_bounded_and_deletes_its_topic_also_when_interrupted() {
 
     let mut bench = Command::new(binary());
     bench.args(["bench", "--duration", "1m", "--rate", "10", "-b", &shell.bootstrap]);
-    let mut bench = bench.stderr(Stdio::null()).spawn().unwrap();
+    let mut bench = Process::from(bench.stderr(Stdio::null()).spawn().unwrap());
     until("the topic exists", || shell.json("topic list --json") != json!([]));
     signal(&bench, "INT");
-    assert_eq!(bench.wait().unwrap().code(), Some(130));
+    assert_eq!(bench.exit(WAIT_LIMIT).unwrap().code(), Some(130));
     assert_eq!(shell.json("topic list --json"), json!([]));
 }

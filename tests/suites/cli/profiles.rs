@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use super::scale_out::Running;
 use super::*;
+use crate::deadlines::output_of;
 
 #[test]
 fn a_profile_or_the_environment_gives_the_address_and_the_login() {
@@ -19,7 +20,7 @@ fn a_profile_or_the_environment_gives_the_address_and_the_login() {
         command
     };
     let run = |line: &str, variables: &[(&str, &str)]| {
-        let output = command(line).envs(variables.iter().copied()).output().unwrap();
+        let output = output_of(command(line).envs(variables.iter().copied()));
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.code().unwrap(), text)
     };

@@ -188,9 +188,10 @@ fn a_live_owner_is_taken_over_only_by_force_and_takes_its_topic_back() {
     let uploaded = |shell: &Shell| {
         shell.json("topic describe orders --json")[0]["partitions"][0]["tiered"]["remote_end_offset"].as_i64()
     };
-    while uploaded(&old).is_none() {
+    until("the first upload", || {
         write();
-    }
+        uploaded(&old).is_some()
+    });
     std::thread::scope(|scope| {
         let rejection = scope.spawn(|| new.fails("topic restore --take-over", 1));
         while !rejection.is_finished() {

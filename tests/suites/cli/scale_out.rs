@@ -7,12 +7,13 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
+use crate::deadlines::output_of;
 
 const MANUAL: &str = include_str!("../../../docs/cluster.md");
 const MANUAL_PORTS: [u16; 4] = [9092, 9094, 9096, 9098];
 
 /// A process that is killed when this is dropped.
-pub struct Running(odeon_launcher::Process);
+pub struct Running(Process);
 
 impl Running {
     fn spawn(mut command: Command) -> Self {
@@ -20,11 +21,11 @@ impl Running {
     }
 
     /// Starts a node, and waits until it says that it is ready.
-    pub fn start(command: Command) -> Self {
-        let mut node = Self::spawn(command);
-        let mut lines = BufReader::new(node.0.stdout.as_mut().unwrap()).lines();
-        assert!(lines.any(|line| line.unwrap().contains("is ready")), "the node ended");
-        node
+    pub fn start(mut command: Command) -> Self {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let node = Process::start(&mut command, log.path()).unwrap();
+        node.text_after("is ready", WAIT_LIMIT).unwrap();
+        Self(node)
     }
 }
 
@@ -62,7 +63,7 @@ impl Site {
     }
 
     fn run(&self, line: &str, code: i32) -> String {
-        let output = self.command(line).output().unwrap();
+        let output = output_of(&mut self.command(line));
         let errors = String::from_utf8_lossy(&output.stderr);
         let text = String::from_utf8(output.stdout).unwrap();
         assert_eq!(output.status.code(), Some(code), "{line}: {text}{errors}");
@@ -106,7 +107,7 @@ fn produce(site: &Site, is_stopped: &AtomicBool) -> usize {
         std::thread::sleep(Duration::from_millis(5));
     }
     drop(input);
-    assert!(producer.wait().unwrap().success());
+    assert!(wait_with_output(producer).status.success());
     count
 }
 
@@ -181,7 +182,7 @@ fn an_interrupted_reassignment_is_cancelled_or_finished(site: &Site) {
             Running::spawn(site.command("partition reassign big --replicas 4 --throttle 1kB"));
         until("the reassignment has started", || site.json("partition reassignments") != json!([]));
         signal(&command.0, "INT");
-        assert_eq!(command.0.wait().unwrap().code(), Some(130));
+        assert_eq!(command.0.exit(WAIT_LIMIT).unwrap().code(), Some(130));
     };
     interrupt();
     assert!(site.is_throttled());

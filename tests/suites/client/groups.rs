@@ -7,6 +7,7 @@ use odeon_model::Offset;
 use odeon_protocol::messages::ConsumerGroupHeartbeatRequest;
 
 use super::*;
+use crate::deadlines::in_time;
 
 const PARTITIONS: i32 = 4;
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -134,9 +135,12 @@ async fn a_member_that_stops_polling_loses_its_partitions() {
             ..config(&group, &topic, protocol)
         };
         let mut stuck = member(&client, config.clone());
-        while stuck.assignment().is_empty() {
-            stuck.poll(INTERVAL).await.unwrap();
-        }
+        in_time(async {
+            while stuck.assignment().is_empty() {
+                stuck.poll(INTERVAL).await.unwrap();
+            }
+        })
+        .await;
         let mut members = vec![member(&client, config)];
         let mut seen = Seen::default();
         seen.until(&mut members, |seen| seen.assignment_sizes == [4]).await;

@@ -6,10 +6,12 @@ use odeon_client::{
     Client, ClientError, Consumer, GroupConfig, GroupProtocol, Record, TransactionalConfig,
     TransactionalProducer,
 };
+use odeon_kernel::{Clock, SystemClock};
 use odeon_protocol::messages::UpdateFeaturesRequest;
 use odeon_protocol::messages::update_features_request::FeatureUpdateKey;
 
 use super::*;
+use crate::deadlines::WAIT_LIMIT;
 
 const PARTITIONS: i32 = 3;
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -416,7 +418,9 @@ async fn an_open_transaction_blocks_only_the_partitions_of_its_offsets() {
             TransactionalConfig { timeout: 10 * TIMEOUT, ..TransactionalConfig::new(fresh("id")) };
         let producer = client.transactional_producer(config).await;
         let mut producer = producer.unwrap();
+        let clock = SystemClock::new();
         let open = loop {
+            assert!(clock.monotonic() < WAIT_LIMIT, "the offsets are never accepted");
             let transaction = producer.begin().await.unwrap();
             let member = leaves.group_metadata().unwrap();
             let sent = transaction.send_offsets(&member, [(gone.clone(), 1)]);

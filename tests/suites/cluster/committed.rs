@@ -6,11 +6,11 @@ use std::time::Duration;
 use odeon_actors::partition::{Acks, Origin, PartitionView, Route};
 use odeon_model::NodeId;
 use odeon_records::PreparedBatch;
-use odeon_tests::TestCluster;
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::records::{marker, transactional};
+use odeon_tests::{ClusterBuilder, TestCluster};
 
-use super::threads;
+use crate::durability::simulate;
 
 async fn append(route: &Route, batch: PreparedBatch) -> i64 {
     let appended = route.leader.append(batch, Acks::All, Origin::Coordinator);
@@ -55,8 +55,7 @@ fn committed(view: &PartitionView) -> (i64, Vec<(i64, i64, i64)>) {
 
 #[test]
 fn every_replica_and_the_next_leader_know_the_same_transactions() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
         orders.produce(0, "plain").await;
         let (leader, route) = led(&cluster, &orders).await;

@@ -8,7 +8,7 @@ use odeon_records::{BatchBuilder, Limits, records, split_batches};
 use odeon_tests::cluster::{Protocol, TestTopic, TransactionalProducer};
 use odeon_tests::{ClusterBuilder, TestCluster};
 
-use super::threads;
+use crate::durability::simulate;
 
 const WEEK_MS: i64 = 7 * 24 * 3_600_000;
 
@@ -21,6 +21,10 @@ struct Scenario {
     kept: i64,
     /// The offsets of the abort marker and the tombstone.
     endings: [i64; 2],
+}
+
+fn builder() -> ClusterBuilder {
+    ClusterBuilder::new(3).set("log.cleaner.backoff.ms", "10")
 }
 
 async fn put(topic: &TestTopic, key: &str, value: Option<&[u8]>) -> i64 {
@@ -49,9 +53,7 @@ fn offsets(log: &Log, last: i64) -> Vec<i64> {
 }
 
 impl Scenario {
-    async fn start() -> Self {
-        let builder = ClusterBuilder::new(3).set("log.cleaner.backoff.ms", "10");
-        let cluster = builder.start().await;
+    async fn start(cluster: TestCluster) -> Self {
         let configs = [
             ("cleanup.policy", "compact"),
             ("segment.ms", "1"),
@@ -108,8 +110,8 @@ impl Scenario {
 
 #[test]
 fn tombstones_and_markers_are_kept_across_leader_changes_until_every_replica_has_them() {
-    threads(async {
-        let scenario = Scenario::start().await;
+    simulate(builder(), |cluster| async move {
+        let scenario = Scenario::start(cluster).await;
         let leader = scenario.topic.leader(0).await;
         scenario.cluster.kill(leader);
         scenario.cluster.restart(leader).await;
@@ -122,8 +124,8 @@ fn tombstones_and_markers_are_kept_across_leader_changes_until_every_replica_has
 
 #[test]
 fn a_replica_that_is_absent_beyond_the_limit_is_rebuilt() {
-    threads(async {
-        let scenario = Scenario::start().await;
+    simulate(builder(), |cluster| async move {
+        let scenario = Scenario::start(cluster).await;
         for id in scenario.cluster.running() {
             // The limit counts across a restart.
             scenario.cluster.kill(id);

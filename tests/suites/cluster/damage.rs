@@ -8,19 +8,22 @@ use odeon_metadata::MetadataImage;
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::{ClusterBuilder, TestCluster};
 
-use super::threads;
+use super::until_all_have_orders;
+use crate::durability::simulate;
 
 const FILE: &str = "/data/orders-0/00000000000000000000.log";
 const RECORDS: usize = 60;
 
-async fn filled() -> (TestCluster, TestTopic) {
-    let cluster = ClusterBuilder::new(3).set("odeon.log.scrub.bytes.per.second", "100000000");
-    let cluster = cluster.start().await;
+fn scrubbing() -> ClusterBuilder {
+    ClusterBuilder::new(3).set("odeon.log.scrub.bytes.per.second", "100000000")
+}
+
+async fn filled(cluster: &TestCluster) -> TestTopic {
     let orders = cluster.create_topic("orders", 1, 3).await;
     for n in 0..RECORDS {
         orders.produce(0, &format!("record {n}")).await;
     }
-    (cluster, orders)
+    orders
 }
 
 fn rot(cluster: &TestCluster, id: i32, at: u64) {
@@ -67,8 +70,8 @@ async fn until_repaired(cluster: &TestCluster, orders: &TestTopic) {
 
 #[test]
 fn a_corrupt_follower_leaves_the_isr_and_rejoins_with_its_leaders_bytes() {
-    threads(async {
-        let (cluster, orders) = filled().await;
+    simulate(scrubbing(), |cluster| async move {
+        let orders = filled(&cluster).await;
         equal(&cluster).await;
         let leader = orders.leader(0).await;
         for (place, at) in [("a record", 2_000), ("a header", 0), ("a header's end", 55)] {
@@ -86,8 +89,8 @@ fn a_corrupt_follower_leaves_the_isr_and_rejoins_with_its_leaders_bytes() {
 
 #[test]
 fn a_corrupt_leader_resigns_and_is_repaired_by_its_successor() {
-    threads(async {
-        let (cluster, orders) = filled().await;
+    simulate(scrubbing(), |cluster| async move {
+        let orders = filled(&cluster).await;
         equal(&cluster).await;
         let leader = orders.leader(0).await;
         rot(&cluster, leader, 2_000);
@@ -99,10 +102,12 @@ fn a_corrupt_leader_resigns_and_is_repaired_by_its_successor() {
 
 #[test]
 fn a_batch_that_a_follower_rejects_makes_the_leader_check_its_log() {
-    threads(async {
-        let cluster = ClusterBuilder::new(3).set("odeon.log.scrub.bytes.per.second", "0");
-        let cluster = cluster.set("replica.lag.time.max.ms", "600").start().await;
+    let builder = ClusterBuilder::new(3)
+        .set("odeon.log.scrub.bytes.per.second", "0")
+        .set("replica.lag.time.max.ms", "600");
+    simulate(builder, |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
+        until_all_have_orders(&cluster).await;
         let leader = orders.leader(0).await;
         let late = cluster.ids().find(|id| *id != leader).unwrap();
         cluster.kill(late);

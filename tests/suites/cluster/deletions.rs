@@ -6,9 +6,9 @@ use odeon_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use odeon_tests::records::batch;
-use odeon_tests::{ClusterClient, TestCluster};
+use odeon_tests::{ClusterBuilder, ClusterClient};
 
-use super::threads;
+use crate::durability::simulate;
 
 /// Deletes the records of `orders-0` before `offset`, and returns the low watermark.
 pub(super) async fn delete_before(client: &mut ClusterClient, leader: NodeId, offset: i64) -> i64 {
@@ -27,8 +27,7 @@ pub(super) async fn delete_before(client: &mut ClusterClient, leader: NodeId, of
 
 #[test]
 fn followers_of_an_idle_partition_report_their_new_log_start() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let mut client = cluster.client("admin");
         let orders = cluster.create_topic("orders", 1, 3).await;
         let leader = orders.leader(0).await;

@@ -14,6 +14,7 @@ use odeon_tests::records::{batch, batch_of};
 use odeon_tests::{ClusterBuilder, TestCluster};
 
 use super::threads;
+use crate::durability::simulate;
 
 /// Blocks the threads that pass it while it is shut.
 #[derive(Default)]
@@ -201,8 +202,7 @@ fn power_loss_on_all_nodes_loses_no_acknowledged_record() {
 #[test]
 fn a_node_that_lost_synced_records_leaves_leadership_to_a_complete_replica() {
     const FILE: &str = "/data/orders-0/00000000000000000000.log";
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let settings = [("min.insync.replicas", "2")];
         let orders = cluster.create_topic_with("orders", 1, 2, &settings).await;
         let mut values: Vec<String> = (0..10).map(|n| format!("{n}")).collect();
@@ -274,9 +274,8 @@ fn a_log_whose_directory_cannot_be_opened_is_not_recreated() {
 
 /// Restarts a node twice. The first time, one of its directories fails, either immediately or after its id was read.
 fn waits_for_its_directory(fails_immediately: bool) {
-    threads(async move {
-        let cluster = ClusterBuilder::new(1).set("log.dirs", "/one,/two");
-        let cluster = cluster.start().await;
+    let builder = ClusterBuilder::new(1).set("log.dirs", "/one,/two");
+    simulate(builder, move |cluster| async move {
         let orders = cluster.create_topic("orders", 4, 1).await;
         for partition in 0..4 {
             orders.produce(partition, "before").await;
@@ -321,9 +320,8 @@ fn waits_for_its_directory(fails_immediately: bool) {
 
 #[test]
 fn a_follower_with_a_full_disk_leaves_the_isr_and_rejoins() {
-    threads(async {
-        let cluster = ClusterBuilder::new(3).set("replica.lag.time.max.ms", "600");
-        let cluster = cluster.start().await;
+    let builder = ClusterBuilder::new(3).set("replica.lag.time.max.ms", "600");
+    simulate(builder, |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
         let (_, full) = follower(&cluster, &orders).await;
         orders.produce(0, "before").await;
@@ -344,8 +342,7 @@ fn a_follower_with_a_full_disk_leaves_the_isr_and_rejoins() {
 
 #[test]
 fn a_leader_with_a_full_disk_returns_no_error_that_resets_a_producer() {
-    threads(async {
-        let cluster = ClusterBuilder::new(1).start().await;
+    simulate(ClusterBuilder::new(1), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 1).await;
         let leader = orders.leader(0).await;
         let mut client = cluster.client("producer");
@@ -378,9 +375,8 @@ fn a_leader_with_a_full_disk_returns_no_error_that_resets_a_producer() {
 
 #[test]
 fn page_cache_writes_are_synced_on_each_replica_long_before_the_segment_closes() {
-    threads(async {
-        let cluster = ClusterBuilder::new(3).set("odeon.log.acks.durability", "page-cache");
-        let cluster = cluster.start().await;
+    let builder = ClusterBuilder::new(3).set("odeon.log.acks.durability", "page-cache");
+    simulate(builder, |cluster| async move {
         let flow = cluster.create_topic("flow", 1, 3).await;
         let partition = TopicPartition::new("flow", 0);
         let has_synced = |id| {
@@ -390,10 +386,11 @@ fn page_cache_writes_are_synced_on_each_replica_long_before_the_segment_closes()
         flow.produce(0, "a little stays in the page cache").await;
         assert!(!cluster.ids().any(has_synced));
         let value = "x".repeat(300_000);
-        let mut pace = tokio::time::interval(Duration::from_millis(100));
+        let clock = cluster.clock();
         while !cluster.ids().all(has_synced) {
-            pace.tick().await;
-            assert!(flow.produce(0, &value).await < 200, "60 MB are not on disk");
+            let pace = clock.sleep(Duration::from_millis(100));
+            let (offset, ()) = tokio::join!(flow.produce(0, &value), pace);
+            assert!(offset < 200, "60 MB are not on disk");
         }
         cluster.shutdown().await;
     });

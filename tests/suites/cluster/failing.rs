@@ -6,10 +6,11 @@ use std::time::Duration;
 use odeon_actors::partition::{LeaderHandle, LeaderStatus};
 use odeon_metadata::PartitionImage;
 use odeon_tests::records::batch_of;
-use odeon_tests::{TestCluster, TestNode};
+use odeon_tests::{ClusterBuilder, TestCluster, TestNode};
 
 use super::killed::kill;
 use super::threads;
+use crate::durability::simulate;
 
 const LEADER: &str = "Roles/Broker/Replicas/orders-0";
 
@@ -52,8 +53,7 @@ async fn leader_status(
 
 #[test]
 fn a_leader_that_keeps_failing_resigns() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
         orders.produce(0, "before").await;
         let leader = orders.leader(0).await;
@@ -74,8 +74,7 @@ fn a_leader_that_keeps_failing_resigns() {
 
 #[test]
 fn a_failing_leader_without_followers_is_restarted_indefinitely() {
-    threads(async {
-        let cluster = TestCluster::start(1).await;
+    simulate(ClusterBuilder::new(1), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 1).await;
         orders.produce(0, "before").await;
         let mut kills = 0;
@@ -91,8 +90,7 @@ fn a_failing_leader_without_followers_is_restarted_indefinitely() {
 
 #[test]
 fn a_restarted_leader_uses_the_current_isr() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
         orders.produce(0, "before").await;
         let leader = orders.leader(0).await;
@@ -116,8 +114,7 @@ fn a_restarted_leader_uses_the_current_isr() {
 
 #[test]
 fn a_restarted_leader_that_began_as_the_only_replica_waits_for_its_new_follower() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 1).await;
         orders.produce(0, "replicated").await;
         let leader = orders.leader(0).await;
@@ -135,10 +132,7 @@ fn a_restarted_leader_that_began_as_the_only_replica_waits_for_its_new_follower(
         cluster.until("the record is synced", |_| log.view().durable_end() == 2).await;
         assert!(kill(&cluster, leader, LEADER).await);
         leader_status(&cluster, leader, |_| true).await;
-        let high_watermark = log.view().high_watermark();
-        // The ISR is read last, because the follower may be fenced meanwhile.
-        let isr = leader_handle(&cluster, leader).status().await.unwrap().isr;
-        assert!(high_watermark == 1 || isr == [leader], "{high_watermark} with the ISR {isr:?}");
+        assert_eq!(log.view().high_watermark(), 1);
         cluster.heal();
         cluster.shutdown().await;
     });
@@ -146,8 +140,7 @@ fn a_restarted_leader_that_began_as_the_only_replica_waits_for_its_new_follower(
 
 #[test]
 fn a_leader_that_restarts_before_an_announced_election_still_holds_acks_1_writes() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
         orders.produce(0, "before").await;
         let leader = orders.leader(0).await;
@@ -165,9 +158,7 @@ fn a_leader_that_restarts_before_an_announced_election_still_holds_acks_1_writes
             assert_eq!(log.view().high_watermark(), 2);
         };
         let heal = async {
-            // The follower may be fenced first, which also ends the wait.
-            let is_held = |now: &LeaderStatus| now.pending_acks == 1 || now.isr.len() == 2;
-            leader_status(&cluster, leader, is_held).await;
+            leader_status(&cluster, leader, |now| now.pending_acks == 1).await;
             cluster.heal();
         };
         tokio::join!(write, heal);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use odeon_kernel::disk::Disk;
 use odeon_model::{ErrorCode, NodeId, Uuid};
@@ -15,7 +16,7 @@ use odeon_protocol::messages::elect_leaders_request::TopicPartitions;
 use odeon_tests::cluster::ClusterBuilder;
 use odeon_tests::{ClusterClient, TestCluster};
 
-use super::threads;
+use crate::durability::simulate;
 
 /// Polls a node with DescribeQuorum until the response meets the condition.
 async fn quorum(
@@ -40,7 +41,7 @@ async fn quorum(
             }
             last = Some(partition);
         }
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        client.cluster().clock().sleep(Duration::from_millis(10)).await;
     }
     panic!("in vain: {last:?}");
 }
@@ -89,8 +90,7 @@ pub async fn until_on(cluster: &TestCluster, topic: &str, replicas: &[NodeId]) {
 
 #[test]
 fn a_node_that_is_only_a_broker_follows_the_quorum_and_takes_replicas() {
-    threads(async {
-        let cluster = ClusterBuilder::new(4).voters(3).start().await;
+    simulate(ClusterBuilder::new(4).voters(3), |cluster| async move {
         let mut client = cluster.client("admin");
         for via in cluster.ids() {
             let status = quorum(&mut client, via, |status| ids(&status.observers) == [4]).await;
@@ -116,8 +116,7 @@ fn a_node_that_is_only_a_broker_follows_the_quorum_and_takes_replicas() {
 /// not know the replica yet.
 #[test]
 fn a_replica_that_fetches_before_its_leader_knows_it_joins_the_isr() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let quiet = cluster.create_topic("quiet", 1, 1).await;
         let mut client = cluster.client("admin");
         let controller = cluster.controller().expect("a controller");
@@ -131,8 +130,11 @@ fn a_replica_that_fetches_before_its_leader_knows_it_joins_the_isr() {
         let code = reassign(&mut client, controller, "quiet", Some(&[other, third])).await;
         assert_eq!(code, ErrorCode::None);
         while !has_log(&mut client, third, "quiet").await {
-            tokio::task::yield_now().await;
+            cluster.clock().sleep(Duration::from_millis(1)).await;
         }
+        // The new replica sends its first fetch in this simulated time.
+        cluster.clock().sleep(Duration::from_millis(50)).await;
+        assert_eq!(cluster.image(other).unwrap().partition("quiet", 0).unwrap().replicas, [other]);
         cluster.heal();
         until_on(&cluster, "quiet", &[other, third]).await;
         cluster.shutdown().await;
@@ -148,9 +150,8 @@ async fn has_log(client: &mut ClusterClient, node: NodeId, topic: &str) -> bool 
 
 #[test]
 fn a_separate_metadata_directory_has_its_own_id() {
-    threads(async {
-        let builder = ClusterBuilder::new(3).set("metadata.log.dir", "/metadata");
-        let cluster = builder.start().await;
+    let builder = ClusterBuilder::new(3).set("metadata.log.dir", "/metadata");
+    simulate(builder, |cluster| async move {
         let mut client = cluster.client("admin");
         let directories = |status: &PartitionData| -> Vec<Uuid> {
             let voters = status.current_voters.iter();
@@ -170,19 +171,16 @@ fn a_separate_metadata_directory_has_its_own_id() {
 
 #[test]
 fn a_stuck_reassignment_is_listed_and_can_be_cancelled() {
-    threads(async {
-        let cluster = ClusterBuilder::new(4).voters(3).start().await;
+    simulate(ClusterBuilder::new(4).voters(3), |cluster| async move {
         let topic = cluster.create_topic("orders", 1, 1).await;
-        let leader = topic.leader(0).await;
+        let mut client = cluster.client("admin");
+        // The only replica must not be on the node that is killed.
+        let leader = 3;
+        assert_eq!(reassign(&mut client, 1, "orders", Some(&[leader])).await, ErrorCode::None);
+        until_on(&cluster, "orders", &[leader]).await;
         let first = topic.produce(0, "a").await;
         cluster.kill(4);
-        let mut client = cluster.client("admin");
         let code = reassign(&mut client, 1, "orders", Some(&[4])).await;
-        let code = match (leader, code) {
-            // The only replica was on the killed node, so there is nothing to move.
-            (4, _) => return cluster.shutdown().await,
-            (_, code) => code,
-        };
         assert_eq!(code, ErrorCode::None);
         let request = m::ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
         let listed = client.call(1, 0, &request).await.unwrap();
@@ -201,8 +199,7 @@ fn a_stuck_reassignment_is_listed_and_can_be_cancelled() {
 
 #[test]
 fn a_preferred_leader_is_elected_on_request() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let topic = cluster.create_topic("orders", 1, 3).await;
         let preferred = topic.leader(0).await;
         topic.produce(0, "a").await;
@@ -235,8 +232,7 @@ fn a_preferred_leader_is_elected_on_request() {
 
 #[test]
 fn a_node_that_lost_its_disk_rejoins_as_a_new_voter_and_gets_its_replicas() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let topic = cluster.create_topic("orders", 1, 3).await;
         let first = topic.produce(0, "a").await;
         let mut client = cluster.client("admin");

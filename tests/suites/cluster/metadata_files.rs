@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_kernel::disk::Disk;
-use odeon_kernel::sim::{self, SimClock, SimDisk};
+use odeon_kernel::sim::{SimClock, SimDisk};
 use odeon_kernel::{Rng, spawn};
 use odeon_model::NodeId;
 use odeon_tests::cluster::ClusterBuilder;
 use odeon_tests::{TestCluster, poll_every};
+
+use crate::deadlines::run_simulated;
 
 const LOG: &str = "/data/__cluster_metadata-0";
 const SEGMENT: &str = "/data/__cluster_metadata-0/00000000000000000000.raft";
@@ -118,5 +120,5 @@ async fn damage_each_file(builder: ClusterBuilder, rng: Arc<Rng>) {
 fn a_voter_or_learner_rejoins_after_any_fault_in_its_metadata_log_or_identity_files() {
     let (clock, rng) = (SimClock::new(1_700_000_000_000), Arc::new(Rng::from_seed(0)));
     let builder = ClusterBuilder::new(4).voters(3).simulated(&clock, &rng);
-    sim::run(&clock, &rng, Box::pin(damage_each_file(builder, rng.clone())));
+    run_simulated(&clock, &rng, damage_each_file(builder, rng.clone()));
 }

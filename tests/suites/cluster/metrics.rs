@@ -7,7 +7,7 @@ use odeon_model::NodeId;
 use odeon_protocol::messages::{DeleteGroupsRequest, DeleteTopicsRequest};
 use odeon_tests::{ClusterBuilder, TestCluster};
 
-use super::threads;
+use crate::durability::simulate;
 
 async fn scrape(cluster: &TestCluster, id: NodeId) -> String {
     cluster.with_node(id, odeon::Node::metrics).unwrap().await
@@ -54,8 +54,7 @@ async fn commit(cluster: &TestCluster, group: &str, offset: (&str, i32, i64)) ->
 
 #[test]
 fn a_dead_node_shows_in_the_metrics_until_it_is_back() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 3, 3).await;
         let strict = [("min.insync.replicas", "3")];
         cluster.create_topic_with("strict", 1, 3, &strict).await;
@@ -102,8 +101,7 @@ fn a_dead_node_shows_in_the_metrics_until_it_is_back() {
 
 #[test]
 fn electing_a_replica_that_lacks_records_counts_as_unclean() {
-    threads(async {
-        let cluster = ClusterBuilder::new(3).voters(1).start().await;
+    simulate(ClusterBuilder::new(3).voters(1), |cluster| async move {
         let unclean = [("unclean.leader.election.enable", "true")];
         let orders = cluster.create_topic_with("orders", 1, 2, &unclean).await;
         let mut client = cluster.client("admin");
@@ -129,8 +127,7 @@ fn electing_a_replica_that_lacks_records_counts_as_unclean() {
 
 #[test]
 fn lag_includes_partitions_that_the_coordinator_has_no_replica_of() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 3, 1).await;
         let mut coordinator = 0;
         for partition in 0..3 {
@@ -161,8 +158,7 @@ fn lag_includes_partitions_that_the_coordinator_has_no_replica_of() {
 
 #[test]
 fn traffic_and_errors_are_counted_and_deleted_topics_and_groups_disappear() {
-    threads(async {
-        let cluster = TestCluster::start(1).await;
+    simulate(ClusterBuilder::new(1), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 1).await;
         let mut client = cluster.client("user");
         let batch = odeon_tests::records::batch(1_000, &["a", "b", "c"]);
@@ -212,9 +208,10 @@ fn traffic_and_errors_are_counted_and_deleted_topics_and_groups_disappear() {
 
 #[test]
 fn beyond_the_limits_the_busiest_topic_and_the_largest_lag_keep_their_series() {
-    threads(async {
-        let builder = ClusterBuilder::new(1).set("odeon.metrics.max.topics", "1");
-        let cluster = builder.set("odeon.metrics.max.groups", "1").start().await;
+    let builder = ClusterBuilder::new(1)
+        .set("odeon.metrics.max.topics", "1")
+        .set("odeon.metrics.max.groups", "1");
+    simulate(builder, |cluster| async move {
         let names: Vec<_> = (10..32).map(|index| format!("t{index}")).collect();
         for name in &names {
             cluster.create_topic(name, 1, 1).await.produce(0, "a").await;
@@ -248,8 +245,7 @@ fn a_scrape_sends_no_message_to_a_partition() {
         let below = || actor.children.iter().find_map(|child| find(child, name));
         (*actor.name == *name).then_some(actor).or_else(below)
     }
-    threads(async {
-        let cluster = TestCluster::start(1).await;
+    simulate(ClusterBuilder::new(1), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 1).await;
         orders.produce(0, "a").await;
         commit(&cluster, "billing", ("orders", 0, 0)).await;

@@ -20,15 +20,12 @@ use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
 use super::deletions::delete_before;
 use super::members::{reassign, until_on};
 use super::threads;
+use crate::durability::simulate;
 
 const DIRS: [&str; 2] = ["/one", "/two"];
 
-async fn two_directories() -> (TestCluster, Arc<TestTopic>, ClusterClient) {
-    let builder = ClusterBuilder::new(3).set("log.dirs", &DIRS.join(","));
-    let cluster = builder.start().await;
-    let orders = Arc::new(cluster.create_topic("orders", 1, 3).await);
-    let client = cluster.client("admin");
-    (cluster, orders, client)
+fn two_directories(nodes: NodeId) -> ClusterBuilder {
+    ClusterBuilder::new(nodes).set("log.dirs", &DIRS.join(","))
 }
 
 /// The directories of a replica, which must be listed exactly once, and of its future replica.
@@ -114,7 +111,9 @@ async fn produce(topic: Arc<TestTopic>, stop: Arc<AtomicBool>) -> Vec<String> {
 #[test]
 fn replicas_move_between_directories_under_load_and_the_metadata_follows() {
     threads(async {
-        let (cluster, orders, mut client) = two_directories().await;
+        let cluster = two_directories(3).start().await;
+        let orders = Arc::new(cluster.create_topic("orders", 1, 3).await);
+        let mut client = cluster.client("admin");
         let stop = Arc::new(AtomicBool::new(false));
         let mut load = spawn(produce(orders.clone(), stop.clone()));
         let nowhere = move_to(&mut client, 1, "/three").await;
@@ -147,8 +146,7 @@ fn replicas_move_between_directories_under_load_and_the_metadata_follows() {
 #[test]
 fn a_replica_is_listed_once_while_its_move_completes() {
     threads(async {
-        let builder = ClusterBuilder::new(1).set("log.dirs", &DIRS.join(","));
-        let cluster = builder.start().await;
+        let cluster = two_directories(1).start().await;
         cluster.create_topic("orders", 1, 1).await;
         let mut client = cluster.client("admin");
         for to in DIRS.repeat(100) {
@@ -165,8 +163,9 @@ fn a_replica_is_listed_once_while_its_move_completes() {
 
 #[test]
 fn a_move_that_a_kill_interrupts_resumes_after_the_restart() {
-    threads(async {
-        let (cluster, orders, mut client) = two_directories().await;
+    simulate(two_directories(3), |cluster| async move {
+        let orders = cluster.create_topic("orders", 1, 3).await;
+        let mut client = cluster.client("admin");
         for n in 0..100 {
             orders.produce(0, &format!("{n} {}", "x".repeat(10_000))).await;
         }
@@ -176,9 +175,9 @@ fn a_move_that_a_kill_interrupts_resumes_after_the_restart() {
         // The throttle allows a burst of one second's bytes.
         set(&mut client, (BROKER, &node.to_string()), RATE, "100000").await;
         cluster
-            .until("the node knows its rate", |image| {
+            .until("the node knows its rate", |_| {
                 let resource = odeon_metadata::ConfigResource::broker(node);
-                image.config(&resource).is_some()
+                cluster.image(node).unwrap().config(&resource).is_some()
             })
             .await;
         assert_eq!(move_to(&mut client, node, to).await, ErrorCode::None);
@@ -200,8 +199,7 @@ fn a_move_that_a_kill_interrupts_resumes_after_the_restart() {
 
 #[test]
 fn only_replicas_that_are_not_in_sync_are_throttled() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let mut client = cluster.client("admin");
         let orders = cluster.create_topic("orders", 1, 1).await;
         let from = orders.leader(0).await;
@@ -250,8 +248,7 @@ fn only_replicas_that_are_not_in_sync_are_throttled() {
 
 #[test]
 fn a_replica_that_starts_in_the_middle_of_a_batch_joins_the_isr() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    simulate(ClusterBuilder::new(3), |cluster| async move {
         let mut client = cluster.client("admin");
         let orders = cluster.create_topic("orders", 1, 1).await;
         let from = orders.leader(0).await;

@@ -7,6 +7,7 @@ use odeon_protocol::messages::streams_group_heartbeat_request::TopicInfo;
 use odeon_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use odeon_tests::{ClusterBuilder, ClusterClient};
 
+use crate::durability::simulate;
 use crate::gateway::samples::streams;
 
 /// Repeats a heartbeat until a coordinator responds without a status.
@@ -25,19 +26,17 @@ async fn until_ready(
                 return (node, response);
             }
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        client.cluster().clock().sleep(Duration::from_millis(20)).await;
     }
     panic!("the group does not become ready");
 }
 
 #[test]
 fn a_streams_member_keeps_its_epoch_and_tasks_when_the_coordinator_is_killed() {
-    super::threads(async {
-        let cluster = ClusterBuilder::new(3)
-            .set("group.streams.initial.rebalance.delay.ms", "0")
-            .set("group.streams.assignment.interval.ms", "0")
-            .start()
-            .await;
+    let builder = ClusterBuilder::new(3)
+        .set("group.streams.initial.rebalance.delay.ms", "0")
+        .set("group.streams.assignment.interval.ms", "0");
+    simulate(builder, |cluster| async move {
         cluster.create_topic("t", 2, 3).await;
         let mut subtopology = streams::reading("t");
         subtopology.state_changelog_topics.push(TopicInfo {

@@ -12,6 +12,7 @@ use ractor_cluster::{NodeServer, NodeServerMessage, RactorClusterMessage, client
 
 use super::supervision::task_actor;
 use super::*;
+use crate::deadlines::output_of;
 
 const GROUP: &str = "ledgers";
 
@@ -164,7 +165,7 @@ fn a_bare_actor_is_restarted_and_talks_to_an_actor_in_another_process() {
     let ledger = Process::start(ledger.stdin(Stdio::piped()), log.path()).unwrap();
     let port = ledger.text_after("ready ", READY_LIMIT).unwrap();
     let mut bookkeeper = ignored_test("connect::actors::bookkeeper_process");
-    let output = bookkeeper.env("LEDGER_PORT", port).output().unwrap();
+    let output = output_of(bookkeeper.env("LEDGER_PORT", port));
     let (printed, errors) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && printed.contains("1 passed"), "{printed}{errors}");

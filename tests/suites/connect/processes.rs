@@ -7,6 +7,7 @@ use std::process::Command;
 use odeon_tests::process::{READY_LIMIT, binary, example, free_port_pairs};
 
 use super::*;
+use crate::deadlines::output_of;
 
 /// A node or a worker, which is killed when this is dropped.
 struct Process {
@@ -39,7 +40,7 @@ impl Process {
             "--timeout",
             "90",
         ]);
-        let output = command.output().unwrap();
+        let output = output_of(&mut command);
         (
             output.status.code().unwrap(),
             String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),

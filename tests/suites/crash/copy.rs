@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::number;
+use crate::deadlines::in_time;
 
 const SETTINGS: &[(&str, &str)] =
     &[("min.insync.replicas", "2"), ("transaction.state.log.num.partitions", "4")];
@@ -257,15 +258,18 @@ async fn victim(client: &Client, rng: &Rng) -> NodeId {
         2 => (TRANSACTIONS_TOPIC, coordinator_for(&id, PARTITIONS)),
         _ => (OFFSETS_TOPIC, coordinator_for(copy, PARTITIONS)),
     };
-    loop {
-        let described = client.admin().describe_topics(&[topic]).await;
-        let (_, found) = described.expect("a node answers").remove(0);
-        let found = found.expect("it is there");
-        if let Some(leader) = found.partition(partition).and_then(|one| one.leader) {
-            return leader;
+    in_time(async {
+        loop {
+            let described = client.admin().describe_topics(&[topic]).await;
+            let (_, found) = described.expect("a node answers").remove(0);
+            let found = found.expect("it is there");
+            if let Some(leader) = found.partition(partition).and_then(|one| one.leader) {
+                return leader;
+            }
+            sleep(INTERVAL).await;
         }
-        sleep(INTERVAL).await;
-    }
+    })
+    .await
 }
 
 /// Makes the second replica of each partition the preferred one, and the preferred ones the leaders.

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use odeon_kernel::Rng;
-use odeon_launcher::poll_every;
+use odeon_launcher::{poll_every, poll_until};
 use odeon_records::split_batches;
 use odeon_tests::process::NodeProcess;
 
 use super::load::{Load, Shape};
 use super::number;
+use crate::deadlines::WAIT_LIMIT;
 
 const SETTINGS: &[(&str, &str)] = &[
     ("log.retention.check.interval.ms", "400"),
@@ -126,9 +127,7 @@ fn the_checker_detects_lost_and_duplicated_records() {
     let mut node = NodeProcess::start(&[SETTINGS, &[("odeon.log.journal.bytes", "0")]].concat());
     let shape = Shape { partitions: 3, retention_bytes: 10_000_000, ..Shape::ONE_NODE };
     let mut load = Load::start(&node.address().to_string(), shape);
-    while load.count("acked") < 600 {
-        sleep(Duration::from_millis(20));
-    }
+    poll_until("600 acknowledgements", WAIT_LIMIT, || load.count("acked") >= 600);
     load.ask("pause");
     node.kill();
     // This imitates power loss without an fsync.

@@ -19,6 +19,7 @@ use odeon_launcher::{Process, poll_every};
 use odeon_tests::process::ClusterProcess;
 
 use super::number;
+use crate::deadlines::in_time;
 
 const PARTITIONS: u64 = 6;
 const SETTINGS: &[(&str, &str)] = &[
@@ -199,10 +200,13 @@ async fn dead_letters(client: &Client) -> Vec<usize> {
         (client.consumer(Default::default()), TopicPartition::new("dlq.jobs", 0));
     consumer.assign([(partition.clone(), Start::At(0))]);
     let (end, mut jobs) = (consumer.end_offsets().await.unwrap()[&partition], Vec::new());
-    while consumer.position(&partition) < Some(end) {
-        let letters = consumer.poll(Duration::from_secs(1)).await.unwrap();
-        jobs.extend(letters.iter().map(|letter| letter.json::<usize>().unwrap()));
-    }
+    in_time(async {
+        while consumer.position(&partition) < Some(end) {
+            let letters = consumer.poll(Duration::from_secs(1)).await.unwrap();
+            jobs.extend(letters.iter().map(|letter| letter.json::<usize>().unwrap()));
+        }
+    })
+    .await;
     jobs
 }
 

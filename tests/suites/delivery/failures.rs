@@ -115,8 +115,11 @@ async fn a_consumer_that_starts_at_the_end_commits_that_before_it_fetches() {
         client.consumer(ConsumerConfig { max_wait: Duration::ZERO, ..Default::default() });
     consumer
         .subscribe(GroupConfig { auto_commit_interval: Some(Duration::MAX), ..config("g").group });
-    while consumer.metrics().fetches == 0 {
-        consumer.poll(Duration::from_millis(10)).await.unwrap();
-    }
+    in_time(async {
+        while consumer.metrics().fetches == 0 {
+            consumer.poll(Duration::from_millis(10)).await.unwrap();
+        }
+    })
+    .await;
     assert_eq!(committed(&client, "g").await, 3);
 }

@@ -78,9 +78,12 @@ async fn a_producer_is_reached_from_another_process() {
     let all = (TopicPartition::new(TOPIC, 0), Start::Find(OffsetSpec::Earliest));
     consumer.assign([all]);
     let mut seen = Vec::new();
-    while seen.len() < 3 {
-        seen.extend(consumer.poll(TIMEOUT).await.unwrap());
-    }
+    in_time(async {
+        while seen.len() < 3 {
+            seen.extend(consumer.poll(TIMEOUT).await.unwrap());
+        }
+    })
+    .await;
     assert_eq!(seen[2].value.as_deref(), Some(&b"2"[..]));
 
     // A call fails once the other process has exited.

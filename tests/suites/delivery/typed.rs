@@ -190,9 +190,12 @@ async fn partitions_that_move_away_and_back_under_load_are_handled_exactly_once(
         load().await;
         let mut all = vec![next(&mut seen).await];
         let (second, mut moved) = run(consumer, work).await;
-        while moved.is_empty() {
-            load().await;
-        }
+        in_time(async {
+            while moved.is_empty() {
+                load().await;
+            }
+        })
+        .await;
         second.stop().await;
         load().await;
         moved.recv_many(&mut all, usize::MAX).await;

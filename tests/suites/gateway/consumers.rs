@@ -12,6 +12,7 @@ use odeon_protocol::messages::offset_fetch_request::{
 use odeon_tests::{RawConnection, TestNode};
 
 use super::samples::join_consumers;
+use crate::deadlines::in_time;
 
 const GROUP: &str = "g";
 
@@ -106,11 +107,14 @@ async fn two_consumers_share_a_topic_commit_in_their_epochs_and_are_described() 
     assert_eq!(one.owned.len(), 4);
     let mut other = Member::join(&node, "b").await;
     // Each heartbeat advances the reconciliation by a step. Target assignments are computed a second apart.
-    while (one.owned.len(), other.owned.len()) != (2, 2) {
-        one.beat(topic_id).await;
-        other.beat(topic_id).await;
-        assert!(one.owned.iter().all(|index| !other.owned.contains(index)));
-    }
+    in_time(async {
+        while (one.owned.len(), other.owned.len()) != (2, 2) {
+            one.beat(topic_id).await;
+            other.beat(topic_id).await;
+            assert!(one.owned.iter().all(|index| !other.owned.contains(index)));
+        }
+    })
+    .await;
 
     let (epoch, later) = (one.epoch, one.epoch + 1);
     assert_eq!(one.commit(topic_id, epoch).await, ErrorCode::None);

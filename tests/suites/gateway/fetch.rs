@@ -11,6 +11,8 @@ use odeon_tests::raw::Reply;
 use odeon_tests::records::{batch, headers, read};
 use odeon_tests::{RawConnection, TestNode};
 
+use crate::deadlines::in_time;
+
 /// A fetch of partitions of one topic by its id, each from an offset.
 fn by_id(topic_id: Uuid, partitions: &[(i32, i64)]) -> FetchRequest {
     let partitions = partitions.iter().map(|(partition, fetch_offset)| FetchPartition {
@@ -229,24 +231,27 @@ async fn large_records_of_several_partitions_arrive_complete_and_in_order() {
     let mut connection = node.connect().await;
     // Of each partition, the records read so far.
     let mut read = [0; 3];
-    while read != [80; 3] {
-        let request = FetchRequest {
-            max_bytes: 1 << 20,
-            min_bytes: 1,
-            max_wait_ms: 10_000,
-            ..by_id(topic_id, &[(0, read[0]), (1, read[1]), (2, read[2])])
-        };
-        let response = connection.call(17, &request).await;
-        for data in &response.responses[0].partitions {
-            assert_eq!(code(data), ErrorCode::None);
-            for (offset, got) in values(data) {
-                let next = &mut read[data.partition_index as usize];
-                assert_eq!(offset, *next);
-                assert!(got == value(data.partition_index, offset), "at {offset}");
-                *next += 1;
+    in_time(async {
+        while read != [80; 3] {
+            let request = FetchRequest {
+                max_bytes: 1 << 20,
+                min_bytes: 1,
+                max_wait_ms: 10_000,
+                ..by_id(topic_id, &[(0, read[0]), (1, read[1]), (2, read[2])])
+            };
+            let response = connection.call(17, &request).await;
+            for data in &response.responses[0].partitions {
+                assert_eq!(code(data), ErrorCode::None);
+                for (offset, got) in values(data) {
+                    let next = &mut read[data.partition_index as usize];
+                    assert_eq!(offset, *next);
+                    assert!(got == value(data.partition_index, offset), "at {offset}");
+                    *next += 1;
+                }
             }
         }
-    }
+    })
+    .await;
     node.stop().await;
 }
 

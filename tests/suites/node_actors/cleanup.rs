@@ -4,6 +4,7 @@ use odeon_client::{Client, Delivered, DeliveryConfig, GroupConfig, Subscription}
 use tokio::sync::mpsc;
 
 use super::*;
+use crate::deadlines::in_time;
 
 const GROUPS: [&str; 3] = ["delivery", "typed", "detached"];
 
@@ -105,9 +106,9 @@ async fn subscriptions_leave_their_groups_when_their_actor_panics_stops_or_is_ca
         let node = node.start().await.unwrap();
         let actor = node.actor::<bool, ()>("reader");
         for panics in [true, false] {
-            assert_eq!(started.recv().await, Some(0));
+            assert_eq!(in_time(started.recv()).await, Some(0));
             for _ in GROUPS {
-                received.recv().await.unwrap();
+                in_time(received.recv()).await.unwrap();
             }
             assert_eq!(members(&client).await, GROUPS.len());
             if panics || hangs {

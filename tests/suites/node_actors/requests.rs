@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
 use super::*;
+use crate::deadlines::in_time;
 
 /// An actor whose requests are handled by the closures of `accepts`.
 struct Idle;
@@ -154,7 +155,7 @@ async fn callers_of_a_busy_actor_are_served_in_turn_and_delay_no_other_actor() {
     }
     let mut held = Vec::new();
     while held.len() < 128 {
-        held.push(arrived.recv().await.unwrap().1);
+        held.push(in_time(arrived.recv()).await.unwrap().1);
     }
     assert_echoed(&node, 7_u32).await;
 
@@ -167,7 +168,7 @@ async fn callers_of_a_busy_actor_are_served_in_turn_and_delay_no_other_actor() {
     }
     for expected in std::iter::once(CALLERS).chain(128..CALLERS) {
         held.pop().unwrap().send(()).unwrap();
-        let (number, reply) = arrived.recv().await.unwrap();
+        let (number, reply) = in_time(arrived.recv()).await.unwrap();
         assert_eq!(number, expected);
         held.push(reply);
     }

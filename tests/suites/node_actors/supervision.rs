@@ -3,6 +3,7 @@
 use odeon_connect::{Plugin, Request, SinkMessage, TaskContext, json};
 
 use super::*;
+use crate::deadlines::in_time;
 
 #[test]
 fn actors_that_panic_block_or_spin_leave_the_broker_serving_and_able_to_stop() {
@@ -180,9 +181,12 @@ async fn requests_beyond_the_limit_wait_and_abandoned_ones_do_not_fill_the_mailb
     };
     assert!(burst(&Command::Identify, TIMEOUT).await.iter().all(Result::is_ok));
     let held = || log.lock().unwrap().iter().filter(|event| *event == "held").count();
-    while held() < 128 {
-        burst(&Command::Hold, Duration::from_millis(50)).await;
-    }
+    in_time(async {
+        while held() < 128 {
+            burst(&Command::Hold, Duration::from_millis(50)).await;
+        }
+    })
+    .await;
     burst(&Command::Hold, Duration::from_millis(50)).await;
     assert_eq!(held(), 128);
 }

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use super::pki::until;
 use super::process::start_all;
+use crate::deadlines::output_of;
 
 /// A free port for Connect, small internal topics, and no failover of tasks on a busy machine.
 const TEST_SETTINGS: &str = "odeon.connect.listeners=http://127.0.0.1:0
@@ -26,7 +27,7 @@ impl Shell {
     /// Runs `odeon`, and returns its standard output or its error message.
     fn run(&self, arguments: &str) -> Result<String, String> {
         let mut command = Command::new(binary());
-        let output = command.args(arguments.split(' ')).current_dir(&self.0).output().unwrap();
+        let output = output_of(command.args(arguments.split(' ')).current_dir(&self.0));
         let text = |bytes| String::from_utf8(bytes).unwrap();
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }

@@ -19,6 +19,7 @@ use tokio::net::TcpListener;
 use super::login::*;
 use super::pki::Pki;
 use super::sasl_settings::start_error;
+use crate::deadlines::in_time;
 
 const URL: &str = "listener.name.client.oauthbearer.sasl.oauthbearer.jwks.endpoint.url";
 const SETTINGS: [(&str, &str); 3] = [
@@ -214,9 +215,12 @@ async fn the_last_good_key_set_outlasts_failed_refreshes() {
     let token = signer.sign(&claims(&node, 600_000));
     provider.set("200 OK", "<html>");
     let before = provider.requests();
-    while provider.requests() < before + 2 {
-        assert!(is_accepted(&node, &token).await);
-    }
+    in_time(async {
+        while provider.requests() < before + 2 {
+            assert!(is_accepted(&node, &token).await);
+        }
+    })
+    .await;
     assert!(is_accepted(&node, &token).await);
     // The same key id with another key: only a scheduled refresh notices.
     provider.set("200 OK", &Signer::new("one").key_set());

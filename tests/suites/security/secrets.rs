@@ -23,6 +23,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::login::*;
+use crate::deadlines::output_of;
 
 /// Every secret contains this.
 const MARK: &str = "hunter2";
@@ -107,7 +108,7 @@ impl Site {
             ("PASSWORD", password),
             ("ODEON_COMMAND_CONFIG", "admin"),
         ]);
-        let output = command.output().unwrap();
+        let output = output_of(&mut command);
         let [out, errors] = [output.stdout, output.stderr]
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         assert_unmarked(&line, &format!("{out}{errors}"));

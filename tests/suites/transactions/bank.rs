@@ -11,7 +11,8 @@ use odeon_tests::cluster::{Bank, Clerk, Protocol};
 use odeon_tests::{ClusterBuilder, TestCluster};
 
 use super::coordinator;
-use crate::cluster::threads;
+use crate::cluster::threads_within;
+use crate::deadlines::WAIT_LIMIT;
 
 const ACCOUNTS: i32 = 4;
 const CLERKS: usize = 4;
@@ -71,7 +72,7 @@ async fn inject_fault(cluster: &TestCluster, bank: &Bank, round: usize) {
 
 #[test]
 fn transfers_are_atomic_whichever_node_fails() {
-    threads(async {
+    threads_within(WAIT_LIMIT * rounds().div_ceil(ROUNDS).max(1) as u32, async {
         let cluster = ClusterBuilder::new(3)
             .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200")
             .start()

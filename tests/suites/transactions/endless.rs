@@ -7,7 +7,7 @@ use odeon_tests::requests::committed_request;
 use odeon_tests::{ClusterBuilder, TestCluster};
 
 use super::{PAUSE, producer};
-use crate::cluster::threads;
+use crate::durability::simulate;
 
 const NODE: NodeId = 1;
 const ROUNDS: i64 = 3;
@@ -34,7 +34,7 @@ async fn until_small(cluster: &TestCluster, topic: &str) {
         if size_bytes(cluster, topic) < LEFT_BYTES {
             return;
         }
-        tokio::time::sleep(PAUSE).await;
+        cluster.clock().sleep(PAUSE).await;
     }
     let size_bytes = size_bytes(cluster, topic);
     panic!("{topic} still takes {size_bytes} bytes");
@@ -50,20 +50,18 @@ async fn committed(cluster: &TestCluster) -> i64 {
         {
             return response.topics[0].partitions[0].committed_offset;
         }
-        tokio::time::sleep(PAUSE).await;
+        cluster.clock().sleep(PAUSE).await;
     }
 }
 
 #[test]
 fn the_logs_of_coordinators_stay_small_under_endless_commits_and_transactions() {
-    threads(async {
-        let cluster = ClusterBuilder::new(NODE)
-            .set("log.flush.offset.checkpoint.interval.ms", "50")
-            .set("log.cleaner.backoff.ms", "10")
-            // The markers among the offsets stay as long as tombstones.
-            .set("log.cleaner.delete.retention.ms", "10")
-            .start()
-            .await;
+    let builder = ClusterBuilder::new(NODE)
+        .set("log.flush.offset.checkpoint.interval.ms", "50")
+        .set("log.cleaner.backoff.ms", "10")
+        // The markers among the offsets stay as long as tombstones.
+        .set("log.cleaner.delete.retention.ms", "10");
+    simulate(builder, |cluster| async move {
         cluster.create_topic("t", 1, 1).await;
         for topic in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC] {
             cluster.create_topic_with(topic, 3, 1, &SETTINGS).await;
@@ -79,7 +77,7 @@ fn the_logs_of_coordinators_stay_small_under_endless_commits_and_transactions() 
         }
         let newest = ROUNDS * TRANSACTIONS;
         while committed(&cluster).await != newest {
-            tokio::time::sleep(PAUSE).await;
+            cluster.clock().sleep(PAUSE).await;
         }
         // The next coordinator recovers its state from the compacted logs.
         cluster.kill(NODE);

@@ -4,6 +4,7 @@ use odeon::Node;
 use serde_json::{Value, json};
 
 use super::{cluster, column, stop};
+use crate::deadlines::in_time;
 use crate::share_groups::{fill_queue, work};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -31,9 +32,12 @@ async fn a_reset_is_previewed_and_then_changes_a_groups_lag() {
     let mut consumer = client.consumer(Default::default());
     let config = odeon_client::GroupConfig::new("a/<b>", vec!["orders".to_owned()]);
     consumer.subscribe(config);
-    while consumer.assignment().is_empty() {
-        consumer.poll(std::time::Duration::from_millis(50)).await.unwrap();
-    }
+    in_time(async {
+        while consumer.assignment().is_empty() {
+            consumer.poll(std::time::Duration::from_millis(50)).await.unwrap();
+        }
+    })
+    .await;
     api.until(group, "/members/0/partitions", json!(3)).await;
     assert_eq!(api.status("POST", &reset, json!({"to": "end"})).await, 409);
     assert_eq!(api.status("DELETE", group, Value::Null).await, 409);
@@ -67,9 +71,12 @@ async fn lag_is_unknown_without_a_commit_and_lists_are_sorted_by_it_across_pages
     let mut config = odeon_client::GroupConfig::new("b", vec!["orders".to_owned()]);
     config.auto_commit_interval = None;
     consumer.subscribe(config);
-    while consumer.assignment().is_empty() {
-        consumer.poll(std::time::Duration::from_millis(50)).await.unwrap();
-    }
+    in_time(async {
+        while consumer.assignment().is_empty() {
+            consumer.poll(std::time::Duration::from_millis(50)).await.unwrap();
+        }
+    })
+    .await;
     let group = api.until("/groups/b", "/members/0/partitions", json!(2)).await;
     for pointer in ["/lag", "/members/0/lag", "/topics/0/lag"] {
         assert_eq!(group.pointer(pointer), Some(&Value::Null), "{pointer}");
