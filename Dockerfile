@@ -15,18 +15,25 @@ RUN useradd --system --user-group --create-home --home-dir /var/lib/odeon odeon 
       /bitnami /bitnami/kafka /bitnami/kafka/data /kafka /kafka/kafka-logs /tmp/kafka-logs /tmp/kraft-combined-logs \
  && install -d -m 1777 /opt/kafka
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=build /source/target/dist/odeon /source/broker/packaging/image/ /usr/local/bin/
-# Kafka's tools, and the scripts that start the broker, at their paths in Kafka's images.
+COPY --from=build /source/target/dist/odeon /source/broker/packaging/image/odeon-* /usr/local/bin/
+COPY --from=build /source/broker/packaging/image/script-names /usr/local/share/odeon/
+COPY --from=build /source/broker/packaging/image/confluent/ /etc/confluent/docker/
+# Kafka's tools, and the scripts that start the broker, at their paths in Kafka's images. Testcontainers edits
+# Confluent's scripts, so the container's user can write to them.
 RUN set -e; \
     link() { mkdir -p "${2%/*}"; ln -s "/usr/local/bin/$1" "$2"; }; \
     for dir in /usr/bin /opt/kafka/bin /opt/bitnami/kafka/bin; do \
-      for tool in topics console-producer console-consumer consumer-groups configs broker-api-versions cluster; do \
-        link odeon "$dir/kafka-$tool"; link odeon "$dir/kafka-$tool.sh"; \
+      for tool in $(cat /usr/local/share/odeon/script-names); do \
+        link odeon "$dir/$tool"; link odeon "$dir/$tool.sh"; \
       done; \
+      link odeon-kafka-storage "$dir/kafka-storage"; link odeon-kafka-storage "$dir/kafka-storage.sh"; \
     done; \
     link odeon /usr/bin/nc; \
     link odeon /usr/bin/cub; \
-    for script in /etc/kafka/docker/run /etc/confluent/docker/run /opt/bitnami/scripts/kafka/entrypoint.sh \
+    cp /etc/confluent/docker/configure /etc/confluent/docker/ensure; \
+    chown -R odeon:root /etc/confluent/docker; \
+    chmod -R 775 /etc/confluent/docker; \
+    for script in /etc/kafka/docker/run /opt/bitnami/scripts/kafka/entrypoint.sh \
       /opt/bitnami/scripts/kafka/run.sh /usr/bin/start-kafka.sh; do link odeon-entrypoint "$script"; done
 ENV ODEON_IMAGE=true KAFKA_HOME=/opt/kafka
 USER odeon
