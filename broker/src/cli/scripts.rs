@@ -11,37 +11,32 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 
 use super::{Failure, interruptible};
 
+mod acls;
 mod brokers;
 mod configs;
 mod connection;
 mod consumer;
+mod cub;
 mod error;
+mod get_offsets;
 mod groups;
 pub(super) mod install;
 mod java;
+pub(super) mod local_broker;
+mod names;
 mod netcat;
 mod print;
 mod producer;
 mod properties;
 mod topics;
 
-/// Kafka's scripts, each with the `odeon` command that has the same job.
-const KAFKA_SCRIPTS: [(&str, &str); 6] = [
-    ("kafka-topics", "odeon topic"),
-    ("kafka-console-producer", "odeon produce"),
-    ("kafka-console-consumer", "odeon consume"),
-    ("kafka-consumer-groups", "odeon group"),
-    ("kafka-configs", "odeon cluster config"),
-    ("kafka-broker-api-versions", "odeon node list"),
-];
+use names::KAFKA_SCRIPTS;
 
 /// What replaces a flag that is left out, where the script's own `odeon` command does not say enough.
-const REPLACEMENTS: [(&str, &str); 5] = [
-    ("--zookeeper", "--bootstrap-server with a broker's address"),
+const REPLACEMENTS: [(&str, &str); 3] = [
     ("--bootstrap-controller", "--bootstrap-server with a broker's address"),
     ("--delete-config", "`odeon topic alter --unset`"),
     ("--export", "`odeon group reset-offsets --json`"),
-    ("--from-file", "`odeon group reset-offsets --topic --to`"),
 ];
 
 #[derive(Debug, Parser)]
@@ -57,14 +52,18 @@ pub(super) enum Script {
     KafkaConsumerGroups(groups::GroupsArgs),
     /// Describe and alter configs, quotas and SCRAM credentials.
     KafkaConfigs(configs::ConfigsArgs),
+    /// Add, remove and list ACLs.
+    KafkaAcls(acls::AclsArgs),
+    /// Print an offset of each partition.
+    KafkaGetOffsets(get_offsets::GetOffsetsArgs),
     /// Print the API versions of each broker.
     KafkaBrokerApiVersions(connection::ConnectionArgs),
     /// Print the id of the cluster, which some health checks do.
     #[command(subcommand)]
     KafkaCluster(brokers::KafkaCluster),
-    /// The readiness check of Confluent's images.
+    /// The readiness checks of Confluent's images.
     #[command(subcommand)]
-    Cub(brokers::Cub),
+    Cub(cub::Cub),
     /// Connect to a TCP port, and copy standard input and output.
     Nc(netcat::NetcatArgs),
 }
@@ -73,8 +72,15 @@ pub(super) enum Script {
 pub(super) fn parse(mut words: Vec<OsString>) -> Option<Result<Script, Failure>> {
     let program = Path::new(words.first()?).file_name()?.to_str()?;
     let name = program.strip_suffix(".sh").unwrap_or(program).to_owned();
+    if name == "kafka-run-class" {
+        let class = words.get(1).map(|word| word.to_string_lossy()).unwrap_or_default();
+        return match names::script_of_class(&class) {
+            Ok(script) => parse([&[OsString::from(script)], &words[2..]].concat()),
+            Err(failure) => Some(Err(failure)),
+        };
+    }
     if !<Script as clap::Subcommand>::has_subcommand(&name) {
-        return None;
+        return names::missing(&name).map(Err);
     }
     let definition =
         Script::command().mut_subcommand(&name, |script| script.version(env!("CARGO_PKG_VERSION")));
@@ -126,9 +132,11 @@ pub(super) async fn run(script: Script) -> Result<(), Failure> {
         Script::KafkaConsoleConsumer(args) => Box::pin(consumer::run(&args)).await,
         Script::KafkaConsumerGroups(args) => interruptible(groups::run(&args)).await,
         Script::KafkaConfigs(args) => interruptible(configs::run(&args)).await,
+        Script::KafkaAcls(args) => interruptible(acls::run(&args)).await,
+        Script::KafkaGetOffsets(args) => interruptible(get_offsets::run(&args)).await,
         Script::KafkaBrokerApiVersions(args) => interruptible(brokers::api_versions(&args)).await,
         Script::KafkaCluster(command) => interruptible(brokers::cluster_id(command)).await,
-        Script::Cub(command) => interruptible(brokers::await_ready(command)).await,
+        Script::Cub(command) => interruptible(cub::run(command)).await,
         Script::Nc(args) => interruptible(netcat::run(&args)).await,
     };
     result.map_err(Failure::without_usage_code)

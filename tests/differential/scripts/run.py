@@ -1,5 +1,6 @@
-"""run.py ODEON JARS [FILTER...]: runs cases.txt with Kafka's scripts and with Odeon's, on the same Odeon cluster.
+"""run.py ODEON JARS SCRIPTS [FILTER...]: runs cases.txt with Kafka's scripts and with Odeon's, on one Odeon cluster.
 
+SCRIPTS is a list such as `acls,get-offsets`, or empty for all.
 It needs a network namespace of its own, and a PID namespace that ends its processes.
 """
 
@@ -18,7 +19,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ODEON, JARS = map(os.path.abspath, sys.argv[1:3])
-FILTERS = sys.argv[3:]
+SCRIPTS = {name.removeprefix("kafka-") for name in sys.argv[3].split(",") if name}
+FILTERS = sys.argv[4:]
 NODES = "127.0.0.1:9092,127.0.0.1:9094,127.0.0.1:9096"
 BOOTSTRAP = ["--bootstrap-server", "127.0.0.1:9092"]
 SECURE = "127.0.0.1:9192"
@@ -29,11 +31,16 @@ CLASSES = {
     "consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
     "configs": "kafka.admin.ConfigCommand",
     "broker-api-versions": "org.apache.kafka.tools.BrokerApiVersionsCommand",
+    "acls": "org.apache.kafka.tools.AclCommand",
+    "get-offsets": "org.apache.kafka.tools.GetOffsetShell",
 }
 JAAS = "-Djava.security.auth.login.config=jaas.conf"
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dlog4j2.level=OFF", JAAS, "-cp", f"{JARS}/*"]
 DEPRECATION = re.compile(r"^(Option|Warning:) --\S+ is deprecated .*\n", re.MULTILINE)
+STACK_TRACE = re.compile(r"^java\.\S+Exception\b.*\n\tat (?s:.*)", re.MULTILINE)
 FILES = {
+    "one-group.csv": 'orders,0,1\norders,2,99\n"a-rather-long-topic-name",3,0\n',
+    "groups.csv": 'billing,orders,1,0\n"a,b",log,0,2\n',
     "topic.properties": "retention.ms=5000000\r\ncleanup.policy=compact,delete\r\n",
     "lines.properties": "parse.key=true\nprint.key=true\nkey.separator=|\n",
     "short.properties": "default.api.timeout.ms=1000\nrequest.timeout.ms=1000\n",
@@ -44,6 +51,7 @@ Result = tuple[int, str]
 
 def parse(command: str) -> tuple[str, list[str], str]:
     """Returns the script, its arguments and its input."""
+    command = command.replace("ADMIN", "SECURE --command-config tls/admin.properties")
     command, _, text = command.replace("SECURE", f"--bootstrap-server {SECURE}").partition(" <<< ")
     script, *arguments = shlex.split(command)
     bootstrap = [] if "--bootstrap" in command else BOOTSTRAP
@@ -69,7 +77,7 @@ class Kafka:
         self.host.stdin.write(b" ".join(words) + b"\n")
         self.host.stdin.flush()
         status, output = self.host.stdout.readline().split(b" ")
-        return int(status), DEPRECATION.sub("", base64.b64decode(output).decode())
+        return int(status), STACK_TRACE.sub("", DEPRECATION.sub("", base64.b64decode(output).decode()))
 
 
 def spawn(*line: str) -> subprocess.Popen[bytes]:
@@ -111,7 +119,8 @@ def transcript(tool: Callable[[str], Result], kafka: Kafka, command: str, clause
     for pattern in values("mask"):
         text = re.sub(pattern, "", text)
     lines = text.split("\n")
-    return sorted(lines) if values("unordered") else lines
+    # kafka-acls puts a space before whichever entry comes first.
+    return sorted(re.sub("^ \t", "\t", line) for line in lines) if values("unordered") else lines
 
 
 def await_output(pattern: str, command: str) -> None:
@@ -134,6 +143,8 @@ def measure() -> None:
 
 
 def main() -> int:
+    if unknown := SCRIPTS - CLASSES.keys():
+        sys.exit(f"no such script: {', '.join(sorted(unknown))}; the scripts are {', '.join(CLASSES)}")
     kafka, nodes, passed, failed = Kafka(), start(), 0, 0
     text = (HERE / "cases.txt").read_text().replace("\\\n", "")
     for entry in re.findall(r"^[a-z].*(?:\n  .*)*", text, re.MULTILINE):
@@ -149,7 +160,7 @@ def main() -> int:
         elif keyword == "stop":
             nodes[int(rest) - 1].terminate()
             nodes[int(rest) - 1].wait()
-        elif FILTERS and not any(part in command for part in FILTERS):
+        elif (SCRIPTS and keyword not in SCRIPTS) or (FILTERS and not any(part in command for part in FILTERS)):
             continue
         elif keyword == "measure":
             measure()

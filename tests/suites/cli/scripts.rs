@@ -9,6 +9,9 @@ use odeon_tests::process::{NodeProcess, binary};
 
 use super::Shell;
 
+mod acls;
+mod offsets;
+
 /// Returns the exit code, standard output and standard error.
 fn run(line: &str, input: &str) -> (i32, String, String) {
     let mut words = line.split_whitespace();
@@ -17,20 +20,23 @@ fn run(line: &str, input: &str) -> (i32, String, String) {
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
+    let output = crate::deadlines::wait_with_output(child);
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+/// Runs a script against a node, checks its exit code, and returns its standard output.
+fn on_node(node: &NodeProcess, line: &str, input: &str, expected: i32) -> String {
+    let (code, output, errors) =
+        run(&format!("{line} --bootstrap-server {}", node.address()), input);
+    assert_eq!(code, expected, "{line}: {errors}");
+    output
 }
 
 #[test]
 fn the_scripts_print_what_kafkas_print() {
     let shell = Shell::new();
-    let script = |line: &str, input: &str, expected: i32| {
-        let (code, output, errors) =
-            run(&format!("{line} --bootstrap-server {}", shell.bootstrap), input);
-        assert_eq!(code, expected, "{line}: {errors}");
-        output
-    };
+    let script = |line: &str, input: &str, code| on_node(&shell.node, line, input, code);
     let create = "/opt/kafka/bin/kafka-topics.sh --create --topic jobs --partitions 1";
     assert_eq!(script(create, "", 0), "Created topic jobs.\n");
     assert_eq!(
@@ -61,7 +67,7 @@ fn the_scripts_print_what_kafkas_print() {
     // Kafka's producer exits with 0 when the broker rejects a record.
     script("kafka-console-producer --topic jobs", "no key\n", 1);
 
-    // The commands that replace --delete-config, --export and --from-file.
+    // The commands that replace --delete-config and --export.
     script("odeon topic alter jobs --unset cleanup.policy", "", 0);
     assert!(!script("kafka-topics --describe --topic jobs", "", 0).contains("compact"));
     let reset = "odeon group reset-offsets g --topic jobs:0 --to 0";
@@ -82,12 +88,42 @@ fn the_scripts_print_what_kafkas_print() {
 }
 
 #[test]
-fn a_flag_that_is_left_out_is_named_with_its_replacement() {
-    let (code, output, errors) = run("kafka-topics --zookeeper keeper:2181 --list", "");
-    assert_eq!((code, output.as_str()), (1, ""));
-    for part in ["support --zookeeper", "--bootstrap-server", "`odeon topic`"] {
-        assert!(errors.contains(part), "{errors}");
+fn what_is_left_out_fails_and_names_its_replacement() {
+    for (line, problem, replacement) in [
+        ("kafka-topics --topic-id x --describe", "support --topic-id", "`odeon topic`"),
+        ("kafka-acls --bootstrap-controller x", "--bootstrap-controller", "Use --bootstrap-server"),
+        (
+            "kafka-topics --zookeeper keeper:2181 --list",
+            "broker's container",
+            "Use --bootstrap-server",
+        ),
+        ("cub kafka-ready -z keeper:2181 1 1", "ZooKeeper", "Use -b"),
+        ("cub zk-ready keeper:2181 1", "ZooKeeper", "cub kafka-ready -b"),
+        ("kafka-leader-election.sh --help", "kafka-leader-election", "`odeon partition elect`"),
+        ("kafka-run-class kafka.tools.DumpLogSegments", "kafka-dump-log", "`odeon dump-log`"),
+        ("kafka-run-class my.TopicCommand", "my.TopicCommand", "`odeon --help`"),
+        ("kafka-run-class", "no JVM", "`odeon --help`"),
+    ] {
+        let (code, output, errors) = run(line, "");
+        assert_eq!((code, output.as_str()), (1, ""), "{line}");
+        assert!(errors.contains(problem) && errors.contains(replacement), "{line}: {errors}");
     }
+    // Like Kafka's, this script also reports errors on standard output.
+    let (code, output, errors) =
+        run("kafka-acls --authorizer-properties zookeeper.connect=keeper --list", "");
+    assert_eq!(code, 1);
+    assert!(output.starts_with("Error while executing ACL command: "), "{output}");
+    assert!(errors.contains("Use --bootstrap-server"), "{errors}");
+}
+
+#[test]
+fn cub_reports_only_a_schema_registry_as_a_ready_one() {
+    let node = NodeProcess::start(&[("odeon.registry.listener", "127.0.0.1:0")]);
+    let ready = |address: &str, seconds: u32| {
+        run(&format!("cub sr-ready {} {seconds}", address.replace(':', " ")), "").0
+    };
+    assert_eq!(ready(node.ready()["registry"].as_str().unwrap(), 60), 0);
+    assert_eq!(ready(&node.address().to_string(), 1), 1);
 }
 
 #[test]
@@ -120,8 +156,8 @@ fn links_never_replace_or_hide_another_program() {
     };
     assert_eq!(install("kafka", ""), (false, 1));
     assert_eq!(install("own", "own:kafka"), (false, 0));
-    assert_eq!(install("own", "kafka"), (true, 12));
-    assert_eq!(install("own", "own"), (true, 12));
+    assert_eq!(install("own", "kafka"), (true, 16));
+    assert_eq!(install("own", "own"), (true, 16));
     let help = Command::new(own.join("kafka-topics")).arg("--help").output().unwrap();
     assert!(String::from_utf8_lossy(&help.stdout).contains("--if-not-exists"));
 }

@@ -11,6 +11,9 @@ use crate::sh::{self, Result};
 pub(crate) struct Arguments {
     /// Run only the cases whose command line contains one of these texts
     filters: Vec<String>,
+    /// Run only the cases of these scripts, as in acls,get-offsets
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    script: Vec<String>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
@@ -19,5 +22,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut runner = Command::new("unshare");
     runner.args("--map-root-user --net --pid --mount-proc --kill-child python3 -B".split(' '));
     runner.arg(sh::root().join("tests/differential/scripts/run.py"));
-    sh::run(runner.arg(compat::odeon("dev")?).arg(jars).args(&arguments.filters))
+    runner.arg(compat::odeon("dev")?).arg(jars).arg(arguments.script.join(","));
+    sh::run(runner.args(&arguments.filters))
 }

@@ -1,9 +1,7 @@
-//! The readiness checks: `kafka-broker-api-versions`, `kafka-cluster cluster-id` and `cub kafka-ready`.
+//! The readiness checks: `kafka-broker-api-versions` and `kafka-cluster cluster-id`.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Subcommand;
 use odeon_client::Client;
@@ -11,40 +9,13 @@ use odeon_protocol::ApiKey;
 use odeon_protocol::messages::ApiVersionsRequest;
 use odeon_protocol::messages::api_versions_response::ApiVersion;
 
-use super::connection::{ConnectionArgs, call, client_config, connect};
+use super::connection::{ConnectionArgs, call, connect};
 use super::error::check;
 use super::print::line;
-use super::properties::Properties;
 use crate::cli::Failure;
 
 /// Later APIs are listed only if the broker supports them.
 const LAST_OF_KAFKA_4_3: ApiKey = ApiKey::DeleteShareGroupOffsets;
-
-#[derive(Debug, Subcommand)]
-pub(in crate::cli) enum Cub {
-    /// Wait until a cluster has enough live brokers.
-    KafkaReady {
-        /// The number of brokers to wait for.
-        brokers: usize,
-        /// How long to wait.
-        seconds: u32,
-        /// Brokers to connect to first.
-        #[arg(short, long, alias = "bootstrap_broker_list", required_unless_present = "config")]
-        bootstrap_broker_list: Option<String>,
-        /// A Kafka client's properties file.
-        #[arg(short, long, alias = "command-config")]
-        config: Option<PathBuf>,
-    },
-}
-
-pub(super) async fn await_ready(command: Cub) -> Result<(), Failure> {
-    let Cub::KafkaReady { brokers, seconds, bootstrap_broker_list, config } = command;
-    let mut properties = Properties::load(config.as_deref(), &[])?;
-    properties.set("bootstrap.servers", bootstrap_broker_list);
-    let mut config = client_config(properties, "adminclient-1")?;
-    config.api_timeout = Duration::from_secs(seconds.into());
-    connect(config, brokers).await.map(drop)
-}
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum KafkaCluster {

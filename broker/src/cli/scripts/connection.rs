@@ -11,17 +11,26 @@ use odeon_protocol::Request;
 use odeon_sasl::jaas;
 
 use super::error::message;
+use super::local_broker;
 use super::print::join;
 use super::properties::{Properties, warn_ignored};
 use crate::cli::{Failure, output, text_file};
 
-const BACKOFF: Duration = Duration::from_millis(200);
+pub(super) const BACKOFF: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ConnectionArgs {
     /// Brokers to connect to first.
-    #[arg(long, alias = "broker-list", value_name = "HOST:PORT,...")]
-    bootstrap_server: String,
+    #[arg(
+        long,
+        alias = "broker-list",
+        value_name = "HOST:PORT,...",
+        required_unless_present = "zookeeper"
+    )]
+    bootstrap_server: Option<String>,
+    /// Inside a broker's container, connect to that broker.
+    #[arg(long, value_name = "HOST:PORT,...", conflicts_with = "bootstrap_server")]
+    zookeeper: Option<String>,
     /// A Kafka client's properties file, for example for TLS and SASL.
     #[arg(long, aliases = ["producer.config", "consumer.config"], value_name = "FILE")]
     command_config: Option<PathBuf>,
@@ -39,7 +48,13 @@ impl ConnectionArgs {
             output::note(&format!("warning: ignoring {count} without a flag"));
         }
         let mut properties = Properties::load(self.command_config.as_deref(), pairs)?;
-        properties.set("bootstrap.servers", Some(&self.bootstrap_server));
+        properties.set("bootstrap.servers", self.bootstrap_server.as_ref());
+        if let Some(zookeeper) = &self.zookeeper {
+            // The prefix belongs to the spelling `kafka-acls --authorizer-properties`.
+            let zookeeper = zookeeper.trim_start_matches("zookeeper.connect=");
+            let local = local_broker::in_place_of(zookeeper, "--bootstrap-server")?;
+            properties.set("bootstrap.servers", Some(local));
+        }
         Ok(properties)
     }
 

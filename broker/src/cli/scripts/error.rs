@@ -58,6 +58,9 @@ pub(super) fn message(error: &ClientError) -> String {
     match (error, error.code().and_then(state_error)) {
         (ClientError::Refused { message: Some(text), .. }, _) => text.clone(),
         (_, Some((_, text))) => text.to_owned(),
+        (ClientError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. }, _) => {
+            "Cluster authorization failed.".to_owned()
+        }
         _ => error.to_string(),
     }
 }
@@ -67,4 +70,15 @@ pub(super) fn exception(error: ClientError) -> Result<String, ClientError> {
     let text = message(&error);
     let (class, _) = error.code().and_then(state_error).ok_or(error)?;
     Ok(format!("org.apache.kafka.common.errors.{class}Exception: {text}"))
+}
+
+/// Java's `Throwable.toString` for the errors of a request about ACLs. Any other error has Odeon's wording.
+pub(super) fn acl_exception(error: &ClientError) -> String {
+    let class = match error.code() {
+        Some(ErrorCode::ClusterAuthorizationFailed) => "ClusterAuthorization",
+        Some(ErrorCode::SecurityDisabled) => "SecurityDisabled",
+        Some(ErrorCode::InvalidRequest) => "InvalidRequest",
+        _ => return error.to_string(),
+    };
+    format!("org.apache.kafka.common.errors.{class}Exception: {}", message(error))
 }

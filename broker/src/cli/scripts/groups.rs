@@ -15,6 +15,7 @@ use crate::cli::Failure;
 
 mod describe;
 mod offsets;
+mod reset_file;
 
 const STATES: [&str; 7] = [
     "Assigning",
@@ -30,6 +31,7 @@ const TYPES: [&str; 2] = ["Classic", "Consumer"];
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("action").required(true)))]
 #[command(group(ArgGroup::new("view").conflicts_with_all(["delete", "reset_offsets", "delete_offsets"])))]
+#[command(group(ArgGroup::new("scope").multiple(true).args(["topic", "all_topics", "from_file"])))]
 pub(in crate::cli) struct GroupsArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
@@ -43,7 +45,7 @@ pub(in crate::cli) struct GroupsArgs {
     #[arg(long, group = "action", requires = "groups")]
     delete: bool,
     /// Reset the offsets of groups that have no members.
-    #[arg(long, group = "action", requires_all = ["groups", "topics", "target"])]
+    #[arg(long, group = "action", requires_all = ["groups", "scope", "target"])]
     reset_offsets: bool,
     /// Delete a group's offsets of --topic.
     #[arg(long, group = "action", requires_all = ["groups", "topics"])]

@@ -18,6 +18,55 @@ fn only_the_name_of_a_script_selects_it() {
 }
 
 #[test]
+fn every_command_and_flag_that_advice_names_exists() {
+    let root = crate::cli::definition();
+    let advice = names::MISSING_SCRIPTS.iter().chain(&REPLACEMENTS);
+    let quoted = advice.flat_map(|(_, text)| text.split('`').skip(1).step_by(2));
+    for line in quoted.chain(KAFKA_SCRIPTS.map(|(_, command)| command)) {
+        let mut command = &root;
+        for word in line.strip_prefix("odeon ").expect(line).split(' ') {
+            match word.strip_prefix("--") {
+                None => command = command.find_subcommand(word).expect(line),
+                flag => {
+                    assert!(command.get_arguments().any(|one| one.get_long() == flag), "{line}")
+                }
+            }
+        }
+    }
+}
+
+/// Under a name that the binary does not know, a link would start a node.
+#[test]
+fn the_image_links_exactly_the_scripts_that_the_binary_knows() {
+    let mut linked = Vec::from_iter(include_str!("../../../packaging/image/script-names").lines());
+    // The image has a script of its own by this name.
+    linked.push("kafka-storage");
+    let mut known = vec!["kafka-cluster", "kafka-run-class"];
+    known.extend(names::MISSING_SCRIPTS.iter().chain(&KAFKA_SCRIPTS).map(|(name, _)| *name));
+    linked.sort_unstable();
+    known.sort_unstable();
+    assert_eq!(linked, known);
+}
+
+#[test]
+fn every_known_class_is_that_of_a_script() {
+    for (_, script) in names::CLASSES {
+        let is_included = Script::command().find_subcommand(script).is_some();
+        assert_ne!(is_included, names::missing(script).is_some(), "{script}");
+    }
+}
+
+#[test]
+fn another_clusters_zookeeper_does_not_stand_for_the_local_broker() {
+    for named in ["a:2181/x", "B/x", "c:2181,b:2181/x", "localhost:2181/x", ":2181/x"] {
+        assert!(local_broker::is_same_cluster(named, "a:2181, b:2181/x"), "{named}");
+    }
+    for named in ["c:2181/x", "a:2182/x", "a:2181", "a:2181/y", "localhost:2182/x"] {
+        assert!(!local_broker::is_same_cluster(named, "a:2181, b:2181/x"), "{named}");
+    }
+}
+
+#[test]
 fn numbers_are_printed_as_in_java() {
     let numbers = [0.0, 1024.0, 1e7, 10_485_760.0, -0.000_5, f64::INFINITY];
     let expected = ["0.0", "1024.0", "1.0E7", "1.048576E7", "-5.0E-4", "Infinity"];

@@ -41,7 +41,7 @@ pub(in crate::cli) struct TopicsArgs {
     #[arg(long)]
     topic: Option<String>,
     /// The number of partitions [default: the cluster's].
-    #[arg(long, conflicts_with_all = ["list", "describe", "delete"])]
+    #[arg(long, alias = "partition", conflicts_with_all = ["list", "describe", "delete"])]
     partitions: Option<i32>,
     /// The number of replicas of a new topic [default: the cluster's].
     #[arg(long, conflicts_with_all = ["list", "describe", "delete", "alter"])]
@@ -130,12 +130,16 @@ async fn execute(args: &TopicsArgs, config: odeon_client::ClientConfig) -> Resul
 }
 
 /// Kafka: `TopicFilter`.
+pub(super) fn topic_filter(pattern: &str) -> Result<JavaRegex, Failure> {
+    let pattern = pattern.trim().replace(',', "|").replace(' ', "");
+    let regex = JavaRegex::new("--topic", pattern.trim_matches(['"', '\'']));
+    regex.map_err(|error| Failure::new(error.to_string()))
+}
+
 fn select(mut topics: Vec<Arc<Topic>>, args: &TopicsArgs) -> Result<Vec<Arc<Topic>>, ScriptError> {
     topics.retain(|topic| !(args.exclude_internal && topic.internal));
     if let Some(pattern) = &args.topic {
-        let pattern = pattern.trim().replace(',', "|").replace(' ', "");
-        let regex = JavaRegex::new("--topic", pattern.trim_matches(['"', '\'']));
-        let regex = regex.map_err(|error| ScriptError::new(error.to_string()))?;
+        let regex = topic_filter(pattern)?;
         topics.retain(|topic| regex.matches(&topic.name));
     }
     Ok(topics)

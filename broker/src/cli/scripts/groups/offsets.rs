@@ -1,19 +1,20 @@
 //! `kafka-consumer-groups --reset-offsets` and `--delete-offsets`. Kafka: `OffsetsUtils`.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use odeon_client::{Admin, ErrorCode, OffsetTarget, TopicPartition};
 use odeon_model::config::iso_duration_ms;
 
-use super::GroupsArgs;
+use super::{GroupsArgs, reset_file};
 use crate::cli::offset_spec::parse_time;
-use crate::cli::output;
 use crate::cli::scripts::error::{ScriptError, check, exception, message};
 use crate::cli::scripts::java;
 use crate::cli::scripts::print::Width::{Fit, Fixed};
 use crate::cli::scripts::print::{join, line, paragraph, table};
+use crate::cli::{output, text_file};
 
 #[derive(Debug, Args)]
 pub(super) struct ResetArgs {
@@ -44,6 +45,9 @@ pub(super) struct ResetArgs {
     /// Reset to this long ago, as in PT1H30M.
     #[arg(long, group = "target", value_name = "DURATION", value_parser = parse_age)]
     by_duration: Option<OffsetTarget>,
+    /// Reset to the offsets in a CSV file of GROUP,TOPIC,PARTITION,OFFSET. With one --group, GROUP is optional.
+    #[arg(long, group = "target", value_name = "FILE")]
+    from_file: Option<PathBuf>,
 }
 
 fn parse_datetime(text: &str) -> Result<OffsetTarget, &'static str> {
@@ -83,6 +87,22 @@ async fn partitions(
     Ok(partitions)
 }
 
+async fn check_exist(
+    admin: &Admin,
+    selected: &BTreeSet<TopicPartition>,
+) -> Result<(), ScriptError> {
+    let cluster = admin.cluster().await?;
+    let is_missing = |one: &&TopicPartition| {
+        cluster.topic(&one.topic).is_none_or(|topic| topic.partition(one.partition).is_none())
+    };
+    let missing = join(selected.iter().filter(is_missing), ",");
+    if !missing.is_empty() {
+        let text = format!("The partitions \"{missing}\" do not exist");
+        check("reset offsets", ErrorCode::UnknownTopicOrPartition.code(), Some(text))?;
+    }
+    Ok(())
+}
+
 pub(super) async fn reset(
     admin: &Admin,
     args: &GroupsArgs,
@@ -98,19 +118,18 @@ pub(super) async fn reset(
         .or(reset.shift_by.map(OffsetTarget::Shift))
         .or(reset.to_earliest.then_some(OffsetTarget::Earliest))
         .unwrap_or(OffsetTarget::Latest);
-    let selected = match args.all_topics {
-        true => BTreeSet::new(),
-        false => partitions(admin, &args.topic).await?,
-    };
-    let cluster = admin.cluster().await?;
-    let is_missing = |one: &&TopicPartition| {
-        cluster.topic(&one.topic).is_none_or(|topic| topic.partition(one.partition).is_none())
-    };
-    let missing = join(selected.iter().filter(is_missing), ",");
-    if !missing.is_empty() {
-        let text = format!("The partitions \"{missing}\" do not exist");
-        check("reset offsets", ErrorCode::UnknownTopicOrPartition.code(), Some(text))?;
+    let text = reset.from_file.as_deref().map(text_file::read).transpose()?;
+    let file = text.map(|text| reset_file::parse(&text, &args.group)).transpose()?;
+    if file.is_some() && !args.topic.is_empty() {
+        output::note("warning: ignoring --topic, because --from-file names the partitions");
     }
+    let selected = match &file {
+        Some(file) => {
+            ids.iter().filter_map(|id| file.get(id)).flat_map(|one| one.keys().cloned()).collect()
+        }
+        None => partitions(admin, &args.topic).await?,
+    };
+    check_exist(admin, &selected).await?;
     let mut rows = Vec::new();
     for id in ids {
         let mut plan = admin.plan_offset_reset(id, &selected, target).await?;
@@ -126,6 +145,23 @@ pub(super) async fn reset(
                  but the current state is {state}."
             ))?;
             continue;
+        }
+        if let Some(file) = &file {
+            let Some(offsets) = file.get(id) else {
+                paragraph(&format!("Error: No reset plan for group {id} found"))?;
+                continue;
+            };
+            plan.changes.retain(|change| offsets.contains_key(&change.partition));
+            for change in &mut plan.changes {
+                let offset = offsets[&change.partition];
+                change.new_offset = offset.clamp(change.start_offset, change.end_offset);
+                if change.new_offset != offset {
+                    output::note(&format!(
+                        "warning: {} has no offset {offset}; using {}",
+                        change.partition, change.new_offset
+                    ));
+                }
+            }
         }
         java::sort_as_map(&mut plan.changes, java::DEFAULT_CAPACITY, |one| {
             java::partition_hash(&one.partition)
