@@ -26,6 +26,7 @@ use crate::{
     ephemeral_properties,
 };
 
+mod companions;
 mod environment;
 mod health_file;
 mod mounts;
@@ -206,6 +207,7 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         let node = started.map_err(|error| {
             let is_image = environment.is_image || args.container;
             permissions::explain(&error, &metadata_dir, &log_dirs, is_image)
+                .or_else(|| missing_secret(&error).filter(|_| is_image))
                 .unwrap_or_else(|| failed_start(error))
         })?;
         if let Err(failure) = Box::pin(topics::create(&node, &settings.topics)).await {
@@ -222,12 +224,16 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         }
     };
     if reports_health {
+        super::scripts::local_broker::record(&node);
         health_file::started(node.console());
     }
     if args.json || args.ephemeral {
         output::json(&ready_json(&node))?;
     } else {
         output::line(&ready_text(&node, durability))?;
+        if environment.is_image {
+            output::line(&kafka_ready_text(&node))?;
+        }
     }
     let signal = tokio::select! {
         ended = node.ended() => {
@@ -284,6 +290,13 @@ fn is_taken(error: &std::io::Error) -> bool {
 /// What `acks=all` means on this node, unless a topic overrides it.
 fn durability(config: &BrokerConfig) -> Durability {
     TopicConfig::resolve(&ConfigMap::new(), config.layers()).durability
+}
+
+/// Adds the variable's name to the error of a container that lacks the cluster secret.
+fn missing_secret(error: &NodeError) -> Option<Failure> {
+    let text = error.to_string();
+    let hint = "Give every node the same secret in KAFKA_ODEON_CLUSTER_SECRET.";
+    text.contains("need a shared odeon.cluster.secret").then(|| Failure::usage(text).hint(hint))
 }
 
 pub(super) fn failed_start(error: NodeError) -> Failure {
@@ -376,6 +389,15 @@ fn ready_text(node: &Node, durability: Durability) -> String {
         ));
     }
     text
+}
+
+/// The phrases for which Testcontainers waits. They are printed, so that no log level hides them.
+fn kafka_ready_text(node: &Node) -> String {
+    format!(
+        "For tools that wait for Kafka's log: Transitioning from RECOVERY to RUNNING; Kafka Server started; \
+         [KafkaServer id={}] started",
+        node.handle().config.node_id
+    )
 }
 
 fn absolute(path: &Path) -> PathBuf {

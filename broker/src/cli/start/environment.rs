@@ -6,9 +6,11 @@ use std::path::Path;
 use odeon_model::config::{BrokerConfig, ConfigMap, find_broker_or_listener, nearest_broker_key};
 use odeon_model::parse_properties;
 
+use super::companions::Companion;
 use crate::cli::{Failure, text_file};
 
 mod conventions;
+mod leftovers;
 
 /// Where the image looks for the stores and password files that variables name.
 const SECRETS: &str = "/etc/kafka/secrets";
@@ -50,6 +52,8 @@ pub(super) struct Environment {
     ignored: BTreeMap<String, String>,
     /// Whether the process runs in Odeon's container image.
     pub(super) is_image: bool,
+    /// A service other than a broker that the variables configure.
+    pub(super) companion: Option<Companion>,
 }
 
 impl Environment {
@@ -58,7 +62,10 @@ impl Environment {
         let mut variables = BTreeMap::new();
         for (name, value) in std::env::vars_os() {
             let name = name.to_string_lossy().into_owned();
-            if name.starts_with("KAFKA_") || UNPREFIXED.contains(&name.as_str()) {
+            if name.starts_with("KAFKA_")
+                || UNPREFIXED.contains(&name.as_str())
+                || Companion::of(&name).is_some()
+            {
                 let value = text_file::decode(value.as_encoded_bytes());
                 variables.insert(name, value);
             }
@@ -78,6 +85,12 @@ impl Environment {
         let derived = derived(&mut variables)?;
         for (variable, value) in variables {
             check_honoured(&variable, &value)?;
+            if let Some(companion) = Companion::of(&variable) {
+                if !value.trim().is_empty() {
+                    environment.companion.get_or_insert(companion);
+                }
+                continue;
+            }
             let bitnami = variable.strip_prefix(BITNAMI_PREFIX);
             let Some(key) = bitnami.or(variable.strip_prefix("KAFKA_")).map(key_of) else {
                 environment.ignored.insert(variable, value);
@@ -114,6 +127,12 @@ impl Environment {
     /// Returns the variable that set a key.
     pub(super) fn variable(&self, key: &str) -> Option<&str> {
         self.sources.get(key).map(String::as_str)
+    }
+
+    /// Whether a variable sets a broker's id or listeners.
+    pub(super) fn describes_broker(&self) -> bool {
+        let keys = ["advertised.listeners", "broker.id", "listeners", "node.id"];
+        keys.iter().any(|key| self.sources.contains_key(*key))
     }
 
     /// Rejects an open node that Bitnami's variables meant to have logins.

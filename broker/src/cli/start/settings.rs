@@ -43,21 +43,17 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
     let is_image = (args.container || environment.is_image) && !args.ephemeral;
     let has_defaults = args.config.is_none() && args.node.is_none();
     let mut environment = environment.clone();
-    let (mut topics, mut unsupported) = (Vec::new(), Vec::new());
-    if is_image {
-        if has_defaults && listen.is_none() {
-            unsupported = environment.apply_conventions()?;
-            unsupported.extend(volumes::unsupported_files());
-        }
-        match environment.take_topics() {
-            Ok(listed) => topics = listed,
-            Err(problem) => unsupported.push(problem),
-        }
-    }
-    let mut overrides = environment.settings.clone();
+    let has_conventions = has_defaults && listen.is_none();
+    let (mut topics, mut unsupported) = match is_image {
+        true => read_image_variables(&mut environment, has_conventions)?,
+        false => (Vec::new(), Vec::new()),
+    };
     let names_quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
         .iter()
-        .any(|key| overrides.contains_key(*key));
+        .any(|key| environment.settings.contains_key(*key));
+    let is_standalone = has_defaults && !names_quorum && !args.ephemeral;
+    let zookeeper = is_standalone.then(|| environment.take_zookeeper()).flatten();
+    let mut overrides = environment.settings.clone();
     let mut properties = base_properties(args, &address, names_quorum, &mut overrides)?;
     apply_options(args, listen.as_ref(), names_quorum, &mut properties, &mut overrides)?;
     let set: ConfigMap = args.set.iter().cloned().collect();
@@ -90,12 +86,15 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
         })
     };
     let (mut config, _) = resolve(&properties)?;
+    if is_image && !args.is_offline {
+        check_companion(&environment, has_conventions, &config)?;
+    }
     environment.check_sasl(&config)?;
     if let Some(volumes) = &volumes {
         volumes.check(&config.log_dirs)?;
     }
-    if has_defaults && !names_quorum && !args.ephemeral {
-        unsupported.extend(environment.zookeeper_cluster(&config, &topics));
+    if let Some(variable) = &zookeeper {
+        unsupported.extend(environment.zookeeper_cluster(variable, &config, &topics));
     }
     let mesh = match args.cluster.is_some() && needs_no_secret(&config) {
         true => MeshSource::Cluster,
@@ -122,6 +121,44 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
         ports,
         topics,
     })
+}
+
+/// Applies the variables that only the image reads. Returns the topics to create, and the unsupported requests.
+fn read_image_variables(
+    environment: &mut Environment,
+    has_conventions: bool,
+) -> Result<(Vec<NewTopic>, Vec<String>), Failure> {
+    for warning in environment.leftovers() {
+        tracing::warn!("{warning}");
+    }
+    let (mut topics, mut unsupported) = (Vec::new(), Vec::new());
+    if has_conventions {
+        unsupported = environment.apply_conventions()?;
+        unsupported.extend(volumes::unsupported_files());
+    }
+    match environment.take_topics() {
+        Ok(listed) => topics = listed,
+        Err(problem) => unsupported.push(problem),
+    }
+    Ok((topics, unsupported))
+}
+
+/// Stops a container that has another service's variables, unless its command, its other variables or its data show
+/// that it is a broker. Services may share a file of variables, and Testcontainers for Go sets a REST proxy's.
+fn check_companion(
+    environment: &Environment,
+    has_conventions: bool,
+    config: &BrokerConfig,
+) -> Result<(), Failure> {
+    let Some(companion) = environment.companion else { return Ok(()) };
+    if has_conventions
+        && !environment.describes_broker()
+        && !volumes::has_odeon_data(&config.log_dirs)
+    {
+        return Err(companion.rejection());
+    }
+    tracing::warn!("{}", companion.warning());
+    Ok(())
 }
 
 /// Returns the file's properties or the defaults. Drops the overrides of keys that `--cluster` or `--join` decide.

@@ -16,6 +16,7 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Parses entries of the form `NAME[:PARTITIONS[:REPLICAS[:POLICY]]]`. Each character of `separators` ends one.
+/// Further fields are ignored, as in wurstmeister's image.
 pub(super) fn parse(text: &str, separators: &str) -> Result<Vec<NewTopic>, String> {
     let mut topics: Vec<NewTopic> = Vec::new();
     // In a list of `NAME="value"` lines, Compose leaves the quotes in the value.
@@ -28,6 +29,12 @@ pub(super) fn parse(text: &str, separators: &str) -> Result<Vec<NewTopic>, Strin
         })?;
         if let Some(problem) = topic_name_problem(&topic.name) {
             return Err(format!("{VARIABLE}: {problem}"));
+        }
+        if let Some(rest) = entry.splitn(5, ':').nth(4) {
+            tracing::warn!(
+                "{VARIABLE}: ignoring {rest:?} after the fourth field of the topic {}",
+                topic.name
+            );
         }
         match topics.iter().find(|other| other.name == topic.name) {
             Some(other) if *other == topic => {}
@@ -44,7 +51,7 @@ pub(super) fn parse(text: &str, separators: &str) -> Result<Vec<NewTopic>, Strin
 }
 
 fn parse_entry(entry: &str) -> Option<NewTopic> {
-    let mut fields = entry.splitn(4, ':').map(str::trim);
+    let mut fields = entry.split(':').map(str::trim);
     let mut topic = NewTopic::named(fields.next()?);
     if let Some(text) = fields.next() {
         topic.partitions = Some(text.parse::<i32>().ok().filter(|count| *count > 0)?);
@@ -131,6 +138,14 @@ mod tests {
         for text in ["a:0:1", "a:1:x", "a:1:1:keep", "a:1:1 b:1:1", ":1:1", "a:1,a:2"] {
             assert!(parse(text, ",").is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn fields_after_the_fourth_are_ignored() {
+        assert_eq!(
+            parse("a:3:1:delete:1000,b:1:1::x:y", ",").unwrap(),
+            parse("a:3:1:delete,b:1:1", ",").unwrap()
+        );
     }
 
     #[test]

@@ -13,6 +13,8 @@ const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
 const PROTOCOLS: &str = "listener.security.protocol.map";
 const DEFAULT_PORT: u16 = 9092;
+/// The id that the first broker gets from ZooKeeper.
+const FIRST_GENERATED_ID: i64 = 1001;
 
 /// The variables that Odeon does not honour, most of which hold a shell command, and what replaces each.
 const UNSUPPORTED: [(&str, &str); 7] = [
@@ -91,7 +93,7 @@ impl Environment {
     }
 
     /// The value of `KAFKA_{name}` or `KAFKA_CFG_{name}`, for a name that is no setting of Odeon.
-    fn value(&self, name: &str) -> Option<&str> {
+    pub(super) fn value(&self, name: &str) -> Option<&str> {
         let value = self.ignored.get(&format!("KAFKA_{name}"));
         let value = value.or(self.settings.get(&key_of(name)))?.trim();
         (!value.is_empty()).then_some(value)
@@ -160,7 +162,7 @@ impl Environment {
         Ok(())
     }
 
-    fn is_for_bitnami(&self) -> bool {
+    pub(super) fn is_for_bitnami(&self) -> bool {
         let keys = [LISTENERS, ADVERTISED, "controller.quorum.voters", "zookeeper.connect"];
         let mut variables = keys.iter().filter_map(|key| self.variable(key));
         variables.any(|variable| variable.starts_with(BITNAMI_PREFIX))
@@ -214,20 +216,27 @@ impl Environment {
         topics::parse(&text, separators.as_deref().unwrap_or(","))
     }
 
+    /// Removes the variable with ZooKeeper's address, and returns its name for [`Self::zookeeper_cluster`] to report.
+    pub(in crate::cli::start) fn take_zookeeper(&mut self) -> Option<String> {
+        let variable =
+            self.variable("zookeeper.connect").unwrap_or("KAFKA_ZOOKEEPER_CONNECT").to_owned();
+        self.take("ZOOKEEPER_CONNECT").map(|_| variable)
+    }
+
     /// Describes the problem if a standalone node was meant to find other brokers through ZooKeeper.
     pub(in crate::cli::start) fn zookeeper_cluster(
         &self,
+        variable: &str,
         config: &BrokerConfig,
         topics: &[NewTopic],
     ) -> Option<String> {
         const REMEDY: &str = "For a cluster, give every node KAFKA_NODE_ID, KAFKA_PROCESS_ROLES, \
             KAFKA_CONTROLLER_QUORUM_VOTERS, KAFKA_CONTROLLER_LISTENER_NAMES, that listener in KAFKA_LISTENERS and in \
             any KAFKA_LISTENER_SECURITY_PROTOCOL_MAP, and KAFKA_ODEON_CLUSTER_SECRET";
-        self.value("ZOOKEEPER_CONNECT")?;
-        let variable = self.variable("zookeeper.connect").unwrap_or("KAFKA_ZOOKEEPER_CONNECT");
         let settings = SIGNS_OF_PEERS.iter().filter_map(|key| {
             let number = self.settings.get(*key)?.trim().parse::<i64>().ok()?;
-            (number > 1).then_some(format!("{}={number}", self.variable(key)?))
+            (number > 1 && number != FIRST_GENERATED_ID)
+                .then_some(format!("{}={number}", self.variable(key)?))
         });
         let replicated = topics.iter().filter(|topic| topic.replication_factor > Some(1));
         let replicated = replicated.map(|_| topics::VARIABLE.to_owned());

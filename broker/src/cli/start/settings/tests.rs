@@ -271,6 +271,8 @@ fn a_new_broker_of_a_zookeeper_cluster_does_not_start() {
         ("KAFKA_BROKER_ID=1", false),
         ("KAFKA_ADVERTISED_HOST_NAME=127.0.0.2", false),
         ("KAFKA_BROKER_ID=2", true),
+        ("KAFKA_BROKER_ID=1001", false),
+        ("KAFKA_BROKER_ID=1002", true),
         ("KAFKA_CFG_OFFSETS_TOPIC_REPLICATION_FACTOR=3", true),
         ("KAFKA_CREATE_TOPICS=a:1:2", true),
         ("KAFKA_ADVERTISED_HOST_NAME=kafka-2", true),
@@ -285,6 +287,26 @@ fn a_new_broker_of_a_zookeeper_cluster_does_not_start() {
             assert_eq!(names_kraft, has_peers.then_some(true), "{variable}");
         }
     }
+}
+
+#[test]
+fn another_services_variables_stop_a_container_that_is_not_configured_as_a_broker() {
+    let empty = tempfile::tempdir().unwrap();
+    let line = ["--container", "--data", empty.path().to_str().unwrap()];
+    for name in [
+        "SCHEMA_REGISTRY_HOST_NAME",
+        "CONNECT_BOOTSTRAP_SERVERS",
+        "CONFIG_STORAGE_TOPIC",
+        "KAFKA_REST_BOOTSTRAP_SERVERS",
+    ] {
+        let failure = start_in(&format!("{name}=a"), &line).unwrap_err();
+        assert!(failure.to_string().starts_with(name), "{failure}");
+        assert!(start_in(&format!("{name}=a\nKAFKA_BROKER_ID=1"), &line).is_ok(), "{name}");
+        assert!(start_in(&format!("{name}="), &line).is_ok(), "{name}");
+        assert!(start_in(&format!("{name}=a"), &line[1..]).is_ok(), "{name} outside the image");
+    }
+    let of_clients = "SCHEMA_REGISTRY_URL=a\nBOOTSTRAP_SERVERS=a\nKAFKA_REST_PORT=tcp://a:1";
+    assert!(start_in(of_clients, &line).is_ok());
 }
 
 #[test]
