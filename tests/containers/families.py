@@ -64,6 +64,8 @@ def zookeeper_cluster_is_rejected_and_runs_with_the_named_variables():
             "KAFKA_ODEON_CLUSTER_SECRET": "0123456789abcdef" * 2,
         }
         assert all(name in error for name in named), error
+        without_secret = " ".join(f"-e {name}={value}" for name, value in named.items() if "SECRET" not in name)
+        fails(f"docker run {without_secret} odeon", "KAFKA_ODEON_CLUSTER_SECRET")
         run(
             f"docker run -d --name kafka{node} --network pods {old} -e KAFKA_BROKER_ID={node} "
             f"-e KAFKA_ADVERTISED_HOST_NAME=kafka{node} -e KAFKA_CREATE_TOPICS=orders:1:2",

@@ -8,7 +8,7 @@ import shlex
 import shutil
 from pathlib import Path
 
-from engine import ROOT, await_health, build, compose, fails, inspect, logs, run, until
+from engine import ROOT, attempt, await_health, build, compose, fails, inspect, logs, run, until
 
 
 @contextlib.contextmanager
@@ -147,6 +147,51 @@ def unsupported_requests_stop_a_new_node():
         assert "/var/lib/odeon/data" in logs("node")
 
 
+def leftover_variables_apply_with_one_warning_each():
+    file = "-e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 -e KAFKA_ZOOKEEPER_CONNECT=zookeeper"
+    leftovers = "-e KAFKA_CREATE_TOPICS=jobs:3:1:delete:1000 -e KAFKA_CFG_NUM_PARTITIONS=5"
+    with node(f"{file} -e KAFKA_BROKER_ID=1001 {leftovers}"):
+        write("a")
+        describe = "docker exec node kafka-topics --bootstrap-server localhost:9092 --describe --topic"
+        assert "PartitionCount: 3" in run(describe, "jobs")
+        assert "PartitionCount: 5" in run(describe, "orders")
+        for text in ("topics of KAFKA_CREATE_TOPICS", '"1000"', "KAFKA_CFG_NUM_PARTITIONS", "ZOOKEEPER_CONNECT"):
+            assert len(re.findall(f"WARN.*{text}", logs("node"))) == 1, text
+        assert "[KafkaServer id=1001] started" in logs("node")
+
+
+def binary_knows_every_linked_script():
+    """Under a name that it does not know, the binary would start a node."""
+    with node(""):
+        own = run("docker exec node odeon --help").splitlines()[0]
+        for name in (ROOT / "broker/packaging/image/script-names").read_text().split():
+            done = attempt(f"docker exec node /opt/kafka/bin/{name}.sh --help")
+            assert done.returncode in (0, 1) and name in done.stdout + done.stderr and own not in done.stdout, done
+
+
+def kafka_storage_honours_or_rejects_its_options():
+    assert re.fullmatch(r"\w[\w-]{21}\n", run("docker run odeon kafka-storage random-uuid"))
+    for arguments in ("info", "format --release-version=3.9"):
+        fails(f"docker run odeon kafka-storage {arguments}", "does not support", "odeon start")
+    fails("docker run odeon kafka-storage format -t", "needs a value")
+
+    def start_after(line):
+        script = 'echo "$0" >>/etc/confluent/docker/ensure && exec /etc/confluent/docker/run'
+        return shlex.join(["sh", "-c", script, line])
+
+    user = "SCRAM-SHA-256=[name=alice,password=hunter2]"
+    add = f"kafka-storage format -t other --add-scram={user}"
+    error = fails(f"docker run odeon {add}", "CLUSTER_ID")
+    variable = re.search(r"KAFKA_\w+", error)[0]
+    for options, command in ((f"-e {variable}={user}", ""), ("--user 1000", start_after(f"{add}; {add}"))):
+        with node(f"{options} -e CLUSTER_ID=chosen", command):
+            assert "alice" in run("docker exec node odeon user list")
+            assert "chosen" in run("docker exec node kafka-cluster cluster-id --bootstrap-server localhost:9092")
+            assert "hunter2" not in error + logs("node")
+    for option in ("--add-scram", "--feature"):
+        fails(f"docker run odeon {start_after(f'kafka-storage format {option} a=b')}", option, timeout=60)
+
+
 def clients_explain_an_unreachable_advertised_address():
     odeon = shlex.quote(os.environ["ODEON_BINARY"])
     with node("-p 127.0.0.1:19092:9092"):
@@ -192,5 +237,8 @@ TESTS = [
     existing_data_wins_and_two_sets_stop_the_start,
     kafkas_files_stop_a_new_node_until_they_are_adopted,
     unsupported_requests_stop_a_new_node,
+    leftover_variables_apply_with_one_warning_each,
+    binary_knows_every_linked_script,
+    kafka_storage_honours_or_rejects_its_options,
     clients_explain_an_unreachable_advertised_address,
 ]

@@ -10,13 +10,16 @@ import sys
 import traceback
 
 import clusters
+import companions
 import engine
 import families
 import image
+import modules
 
 SUITES = {
     "families": families.TESTS,
-    "image": image.TESTS,
+    "image": image.TESTS + companions.TESTS,
+    "testcontainers": modules.TESTS,
     "released": [image.released_volumes_open],
     "cluster": [clusters.compose_file],
     "chart": [clusters.plain_chart, clusters.secured_chart],
@@ -27,6 +30,8 @@ SUITES = {
 def main(compiled, *suites):
     if "ODEON_IN_NAMESPACE" not in os.environ:
         engine.download(compiled)
+        if "testcontainers" in suites:
+            modules.download()
         os.environ["ODEON_IN_NAMESPACE"] = "1"
         os.execvp("unshare", ["unshare", "--net", "--mount", sys.executable, "-B", *sys.argv])
     pattern = os.environ.get("ODEON_TESTS", "")

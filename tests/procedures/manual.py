@@ -163,6 +163,7 @@ SERVER = "it needs a server, against which `xtask connectors` tests the connecto
 PAGES = {
     "install.md": "it installs Odeon; see `xtask package`",
     "containers.md": "it needs containers; see `xtask containers`",
+    "testcontainers.md": "it needs containers; see `xtask containers`",
     "applications.md": applications,
     "console.md": console,
     "troubleshooting.md": "its addresses are examples",

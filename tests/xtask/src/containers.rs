@@ -8,7 +8,8 @@ use crate::connectors::install::{self, Server};
 use crate::released;
 use crate::sh::{self, Result};
 
-const SUITES: [&str; 6] = ["families", "image", "released", "cluster", "chart", "upgrades"];
+const SUITES: [&str; 7] =
+    ["families", "image", "testcontainers", "released", "cluster", "chart", "upgrades"];
 /// Release 0.1.2, whose image kept its data in `/var/lib/odeon` whatever else was mounted.
 const RELEASED_IMAGE: &str = "c33607ad";
 
