@@ -167,6 +167,11 @@ fn a_cluster_opens_the_data_and_the_tiered_store_of_c33607ad() {
     open_fixture(Release::FOURTH);
 }
 
+#[test]
+fn a_cluster_opens_the_data_and_the_tiered_store_of_d7520ae2() {
+    open_fixture(Release::FIFTH);
+}
+
 fn open_fixture(release: Release) -> ClusterProcess {
     let mut cluster = release.prepare();
     let archive = fs::File::open(release.fixture("data.tar.gz")).unwrap();
