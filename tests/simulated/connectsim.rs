@@ -1,6 +1,6 @@
 //! Connect workers on a simulated cluster: failover, zombies and reconfiguration from a seed.
 //!
-//! `ODEON_CONNECT_SEEDS=FIRST..END` runs other seeds than the default ones.
+//! `ODEON_KEEP_ENV=1 ODEON_CONNECT_SEEDS=FIRST..END` runs other seeds than the default ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

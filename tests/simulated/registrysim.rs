@@ -1,6 +1,6 @@
 //! The schema registry on a simulated cluster, with kills, power loss and network partitions from a seed.
 //!
-//! `ODEON_REGISTRY_SEEDS=FIRST..END` runs other seeds than the default one.
+//! `ODEON_KEEP_ENV=1 ODEON_REGISTRY_SEEDS=FIRST..END` runs other seeds than the default one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,6 +1,6 @@
 //! Streams applications on a simulated cluster: random faults from a seed, and directed scenarios.
 //!
-//! `ODEON_STREAMS_SEEDS=FIRST..END` runs other seeds than the default one.
+//! `ODEON_KEEP_ENV=1 ODEON_STREAMS_SEEDS=FIRST..END` runs other seeds than the default one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

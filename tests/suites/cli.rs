@@ -32,7 +32,6 @@ mod transactions;
 pub fn odeon(arguments: &[&str], input: &str) -> Output {
     let mut child = Command::new(binary())
         .args(arguments)
-        .env_remove("RUST_LOG")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -182,7 +181,7 @@ fn errors_are_clear_and_have_their_exit_codes() {
         "--set num.partitions=x",
         "--config /does/not/exist",
         "--listen x:y",
-        "--set authorizer.class.name=x",
+        "--listen 127.0.0.1:0 --set authorizer.class.name=x",
     ] {
         let arguments: Vec<_> = line.split_whitespace().collect();
         assert_eq!(odeon(&arguments, "").status.code(), Some(2), "{line}");
@@ -193,7 +192,7 @@ fn errors_are_clear_and_have_their_exit_codes() {
 fn bare_node(directory: &Path, arguments: &[&str]) -> (Process, String) {
     let mut command = Command::new(binary());
     command.args(["--listen", "127.0.0.1:0"]).args(arguments);
-    command.current_dir(directory).env_remove("RUST_LOG");
+    command.current_dir(directory);
     let child = Process::start(&mut command, &directory.join("log")).unwrap();
     let mut text = String::new();
     while !text.contains("Try:") && !text.starts_with('{') {

@@ -6,20 +6,21 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Output, Stdio};
 
-use odeon_tests::process::{NodeProcess, binary};
+use odeon_tests::process::{NodeProcess, Process, binary};
 use serde_json::Value;
+
+use crate::deadlines::wait_with_output;
 
 fn run(arguments: &[&str], input: &[u8]) -> Output {
     let mut child = Command::new(binary())
         .args(arguments)
-        .env_remove("RUST_LOG")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
     child.stdin.take().unwrap().write_all(input).unwrap();
-    child.wait_with_output().unwrap()
+    wait_with_output(child)
 }
 
 fn stdout(arguments: &[&str], input: &[u8]) -> String {
@@ -30,23 +31,18 @@ fn stdout(arguments: &[&str], input: &[u8]) -> String {
 
 #[test]
 fn variables_take_effect_and_foreign_ones_do_not_stop_the_start() {
-    let mut node = Command::new(binary())
+    let mut command = Command::new(binary());
+    command
         .arg("--ephemeral")
         .env("KAFKA_NUM_PARTITIONS", "5")
         .env("KAFKA_PORT", "tcp://127.0.0.1:9092")
         .env("KAFKA_SASL_MECHANISM", "PLAIN")
-        .env("KAFKA_SSL_TRUSTSTORE_LOCATION", "/missing")
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let mut ready = String::new();
-    BufReader::new(node.stdout.take().unwrap()).read_line(&mut ready).unwrap();
-    let ready: Value = serde_json::from_str(&ready).unwrap();
+        .env("KAFKA_SSL_TRUSTSTORE_LOCATION", "/missing");
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let node = Process::start(&mut command, log.path()).unwrap();
+    let ready = node.ready().unwrap();
     let created =
         stdout(&["topic", "create", "t", "-b", ready["bootstrap"].as_str().unwrap()], b"");
-    node.kill().unwrap();
-    node.wait().unwrap();
     assert!(created.contains("5 partitions"), "{created}");
 }
 
@@ -115,7 +111,7 @@ fn a_consumer_with_an_end_fails_when_its_broker_is_gone() {
     records.read_line(&mut first).unwrap();
     assert_eq!(first, "a\n");
     drop(node);
-    let output = consumer.wait_with_output().unwrap();
+    let output = wait_with_output(consumer);
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{error}");
     assert!(error.contains("cannot read records") && error.contains(&bootstrap), "{error}");

@@ -1,5 +1,5 @@
-//! Odeon's client against the test's own broker, or against any Kafka that `ODEON_BOOTSTRAP` names. Topics and groups
-//! get unique names, so that a cluster can be shared.
+//! Odeon's client against the test's own broker, or against any Kafka that `ODEON_TEST_BOOTSTRAP` names. Topics and
+//! groups get unique names, so that a cluster can be shared.
 //!
 //! The same tests run without a socket (`ODEON_LOCAL`), and through a proxy that drops connections at random moments,
 //! with `ODEON_CUTS` as its seed.
@@ -38,7 +38,7 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
-        if let Ok(bootstrap) = std::env::var("ODEON_BOOTSTRAP") {
+        if let Ok(bootstrap) = std::env::var("ODEON_TEST_BOOTSTRAP") {
             return Self { bootstrap, own: None, proxy: None };
         }
         let Ok(seed) = std::env::var("ODEON_CUTS") else {
@@ -91,15 +91,13 @@ fn is_local() -> bool {
 
 /// Runs all of this module's tests in a child process with the variable set, and returns the output.
 fn rerun_with(variable: &str, value: &str) -> String {
-    let others = ["ODEON_BOOTSTRAP", "ODEON_LOCAL", "ODEON_CUTS"];
+    let others = ["ODEON_TEST_BOOTSTRAP", "ODEON_LOCAL", "ODEON_CUTS"];
     if others.iter().any(|other| std::env::var_os(other).is_some()) {
         return String::new();
     }
-    let output = Command::new(std::env::current_exe().unwrap())
-        .args(["client::", "--nocapture"])
-        .env(variable, value)
-        .output()
-        .unwrap();
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["client::", "--skip=_client::", "--nocapture"]).env(variable, value);
+    let output = crate::deadlines::output_of(&mut command);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let printed = String::from_utf8_lossy(&output.stderr);
     let is_done = output.status.success() && text.contains("client::groups::");

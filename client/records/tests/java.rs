@@ -3,7 +3,7 @@
 //! `tests/differential/RecordsCheck.java`:
 //!
 //! ```text
-//! ODEON_OUT=DIR cargo test -p odeon-records --test java -- --ignored
+//! ODEON_KEEP_ENV=1 ODEON_OUT=DIR cargo test -p odeon-records --test java -- --ignored
 //! java -cp 'KAFKA/libs/*' RecordsCheck.java read DIR
 //! java -cp 'KAFKA/libs/*' RecordsCheck.java judge DIR/verdicts
 //! ```

@@ -4,7 +4,7 @@
 set -u
 . "$(dirname "$0")/../lib/common.sh"
 cd "$HERE/../../.." || exit 2
-export ODEON_BOOTSTRAP=$B RUST_BACKTRACE=0
+export ODEON_TEST_BOOTSTRAP=$B RUST_BACKTRACE=0
 # suite TARGET ARGS...: a line for each of its tests
 suite() {
   local target=$1 name result; shift

@@ -279,12 +279,12 @@ fn a_copy_that_accepts_a_producers_batch_is_found() {
 
 #[test]
 fn copying_records_before_their_schemas_is_found() {
-    find(Bug::RecordsBeforeSchemas, Suite::Mirror, 2, &["before its schema"]);
+    find(Bug::RecordsBeforeSchemas, Suite::Mirror, 3, &["before its schema"]);
 }
 
 #[test]
 fn copying_positions_before_their_records_is_found() {
-    find(Bug::PositionsBeforeRecords, Suite::Mirror, 0, &["before its records"]);
+    find(Bug::PositionsBeforeRecords, Suite::Mirror, 3, &["before its records"]);
 }
 
 #[test]

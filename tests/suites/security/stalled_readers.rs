@@ -13,6 +13,7 @@ use odeon_tests::requests::fetch_request;
 use odeon_tests::{RawConnection, frame_of};
 use odeon_tls::Usage;
 use odeon_tls::rustls::{ClientConnection, StreamOwned};
+use tokio::sync::Semaphore;
 
 use super::http::Http;
 use super::pki::{LIMIT, Pki};
@@ -55,7 +56,9 @@ fn consume(stream: &mut dyn Stream, value: &str) {
 
 /// Each of `clients` connections sends `request`, and reads only the length of the response. Returns the node's log.
 async fn stall(uses_tls: bool, batch_bytes: usize, clients: usize, request: Vec<u8>) -> String {
-    // Together, these tests open more sockets than the usual soft limit of 1,024.
+    // Two tests with 500 sockets each would exceed the usual limit of 1,024 open files.
+    static SOCKETS: Semaphore = Semaphore::const_new(550);
+    let _permit = SOCKETS.acquire_many(clients as u32).await.unwrap();
     odeon_kernel::system::raise_descriptor_limit();
     let (pki, [port]) = (Pki::new(), free_port_pairs());
     let store = pki.write("node.pem", &pki.key_store("node", Usage::Server));

@@ -21,6 +21,8 @@ pub(crate) fn is_short() -> bool {
 pub(crate) fn command(arguments: &str) -> Command {
     let mut cargo = Command::new("cargo");
     cargo.args(arguments.split_whitespace()).current_dir(sh::root());
+    // Otherwise, `.cargo/runner` removes the variables that configure a test, and limits its time.
+    cargo.env("ODEON_KEEP_ENV", "1");
     cargo
 }
 
@@ -62,4 +64,25 @@ pub(crate) fn messages(build: &mut Command) -> Result<Vec<Value>> {
 /// A command for [`sh::run_tests`] in the dev profile. `options` and later arguments go to the test harness.
 pub(crate) fn test(targets: &str, options: &str) -> Command {
     command(&format!("test --quiet --workspace {targets} -- --nocapture {options}"))
+}
+
+#[test]
+fn the_runner_hides_the_users_variables_from_tests_but_not_from_a_node() {
+    let directory = sh::target().join("runner-test");
+    std::fs::create_dir_all(directory.join("deps")).unwrap();
+    let all = ["AWS_PROFILE", "KAFKA_HOME", "ODEON_CONFIG_DIR", "RUST_LOG", "https_proxy"];
+    let inherited = |program: &str, keep: &str| {
+        let program = directory.join(program);
+        sh::run(Command::new("ln").args(["-sf", "/bin/bash"]).arg(&program)).unwrap();
+        let mut runner = Command::new(sh::root().join(".cargo/runner"));
+        runner.arg(program).args(["-c", "env; exit 7"]).env("ODEON_KEEP_ENV", keep);
+        let output = runner.envs(all.map(|name| (name, "users"))).output().unwrap();
+        assert_eq!(output.status.code(), Some(7), "{output:?}");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        Vec::from_iter(all.into_iter().filter(|name| printed.contains(&format!("{name}=users"))))
+    };
+    assert_eq!(inherited("deps/suites-0", ""), [""; 0]);
+    assert_eq!(inherited("deps/suites-0", "1"), all);
+    assert_eq!(inherited("xtask", ""), ["https_proxy"]);
+    assert_eq!(inherited("odeon", ""), all);
 }
