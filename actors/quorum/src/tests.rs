@@ -100,6 +100,11 @@ pub(crate) fn alone(dir: &Path, recorder: &Recorder) -> QuorumConfig {
     config(1, &[1], dir, Arc::new(NoPeers), recorder)
 }
 
+/// Awaits `work`, and panics after a minute of real time.
+async fn in_time<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), work).await.expect("the wait timed out")
+}
+
 /// Waits until the role satisfies `wanted`.
 pub(crate) async fn until(quorum: &Quorum, wanted: impl FnMut(&QuorumRole) -> bool) -> QuorumRole {
     let mut role = quorum.role();

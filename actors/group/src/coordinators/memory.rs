@@ -13,6 +13,11 @@ use tokio::sync::oneshot;
 
 use super::{CoordinatorLog, CoordinatorLogError, LogChunk, LogFuture};
 
+/// Awaits `work`, and panics after a minute of real time.
+pub(crate) async fn in_time<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), work).await.expect("the wait timed out")
+}
+
 #[derive(Debug, Default)]
 struct Inner {
     batches: Vec<Bytes>,

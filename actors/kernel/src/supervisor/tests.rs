@@ -131,17 +131,25 @@ impl Stage {
     /// Waits until incarnation number `wanted` (from 0) replies.
     async fn incarnation(&self, name: &'static str, wanted: u32) {
         let slot = self.slot(name);
-        loop {
-            match slot.call(Do::Ping, Duration::from_secs(1)).await {
-                Ok(now) if now >= wanted => return assert_eq!(now, wanted),
-                _ => self.clock.sleep(Duration::from_millis(1)).await,
+        in_time(async {
+            loop {
+                match slot.call(Do::Ping, Duration::from_secs(1)).await {
+                    Ok(now) if now >= wanted => return assert_eq!(now, wanted),
+                    _ => self.clock.sleep(Duration::from_millis(1)).await,
+                }
             }
-        }
+        })
+        .await;
     }
 
     fn take_log(&self) -> String {
         std::mem::take(&mut *self.log.lock().unwrap()).join(" ")
     }
+}
+
+/// Awaits `work`, and panics after a minute of real time.
+async fn in_time<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), work).await.expect("the wait timed out")
 }
 
 async fn child(root: &RootSupervisor, name: &str) -> ChildInfo {
@@ -151,7 +159,10 @@ async fn child(root: &RootSupervisor, name: &str) -> ChildInfo {
 
 /// Waits until a child is in this state.
 async fn until(stage: &Stage, root: &RootSupervisor, name: &str, state: ChildState) {
-    while child(root, name).await.state != state {
-        stage.clock.sleep(Duration::from_millis(1)).await;
-    }
+    in_time(async {
+        while child(root, name).await.state != state {
+            stage.clock.sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use odeon_kernel::Rng;
 use odeon_kernel::sim::{DiskFault, DiskOp, SimClock, SimDisk};
 
-use super::{Recorder, alone, ready};
+use super::{Recorder, alone, in_time, ready};
 use crate::{ProposeError, Quorum, QuorumConfig};
 
 fn on(disk: &SimDisk, recorder: &Recorder) -> QuorumConfig {
@@ -111,10 +111,13 @@ async fn a_replica_without_disk_space_waits_resumes_and_can_be_stopped() {
             let proposer = quorum.clone();
             let proposal = async move { proposer.propose(term, Bytes::from(text)).await };
             let proposal = odeon_kernel::spawn(proposal);
-            while !quorum.is_out_of_space() {
-                assert_eq!(*quorum.failed().borrow(), None);
-                tokio::task::yield_now().await;
-            }
+            in_time(async {
+                while !quorum.is_out_of_space() {
+                    assert_eq!(*quorum.failed().borrow(), None);
+                    tokio::task::yield_now().await;
+                }
+            })
+            .await;
             proposal
         };
         let proposal = propose_on_full_disk("resumed").await;

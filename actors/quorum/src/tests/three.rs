@@ -7,7 +7,7 @@ use odeon_kernel::clock::{Clock, SystemClock};
 use odeon_mesh::{Cut, LocalNetwork, LocalOptions, Mesh};
 use odeon_model::Uuid;
 
-use super::{Recorder, config, directory, until};
+use super::{Recorder, config, directory, in_time, until};
 use crate::{MeshPeers, ProposeError, Quorum, QuorumConfig, ReplicaId};
 
 pub(super) const NODES: [i32; 3] = [1, 2, 3];
@@ -71,16 +71,19 @@ impl Cluster {
 
     /// Proposes an entry at the current leader, and retries until it is applied.
     pub(super) async fn write(&self, text: &str, without: &[i32]) -> i32 {
-        loop {
-            let (node, term) = self.leader(without).await;
-            let entry = Bytes::copy_from_slice(text.as_bytes());
-            match self.quorums[&node].propose(term, entry).await {
-                Ok(_) => return node,
-                Err(ProposeError::NotLeader { .. } | ProposeError::TermChanged) => {}
-                Err(error) => panic!("{error}"),
+        in_time(async {
+            loop {
+                let (node, term) = self.leader(without).await;
+                let entry = Bytes::copy_from_slice(text.as_bytes());
+                match self.quorums[&node].propose(term, entry).await {
+                    Ok(_) => return node,
+                    Err(ProposeError::NotLeader { .. } | ProposeError::TermChanged) => {}
+                    Err(error) => panic!("{error}"),
+                }
+                tokio::task::yield_now().await;
             }
-            tokio::task::yield_now().await;
-        }
+        })
+        .await
     }
 
     pub(super) async fn settle(&self, node: i32, texts: &[String]) {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use odeon_connect_data::Record;
 use serde_json::{Value as Json, json};
@@ -38,25 +39,36 @@ fn open(fixture: &Fixture, settings: Settings<'_>) -> SingerSource {
     fixture.open(&[&[("program", "tap")], settings].concat())
 }
 
+/// Awaits `work`, and panics after a minute of real time.
+async fn in_time<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), work).await.expect("the wait timed out")
+}
+
 /// Polls and commits until `count` more records have arrived.
 async fn take(fixture: &mut Fixture, source: &mut SingerSource, count: usize) -> Vec<Record> {
     let mut records = Vec::new();
-    while records.len() < count {
-        let batch = source.poll().await.unwrap();
-        records.extend(batch.records().cloned());
-        fixture.commit(&batch);
-    }
+    in_time(async {
+        while records.len() < count {
+            let batch = source.poll().await.unwrap();
+            records.extend(batch.records().cloned());
+            fixture.commit(&batch);
+        }
+    })
+    .await;
     records
 }
 
 async fn failure(fixture: &mut Fixture, settings: Settings<'_>) -> ConnectError {
     let mut source = open(fixture, settings);
-    loop {
-        match source.poll().await {
-            Ok(batch) => fixture.commit(&batch),
-            Err(error) => return error,
+    in_time(async {
+        loop {
+            match source.poll().await {
+                Ok(batch) => fixture.commit(&batch),
+                Err(error) => return error,
+            }
         }
-    }
+    })
+    .await
 }
 
 #[tokio::test]

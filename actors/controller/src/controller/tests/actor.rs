@@ -95,9 +95,9 @@ impl Node {
     }
 
     pub(super) async fn lead(&self) {
-        self.quorum.role().wait_for(|role| role.ready).await.unwrap();
+        in_time(self.quorum.role().wait_for(|role| role.ready)).await.unwrap();
         let ready = |image: &MetadataImage| image.metadata_version() != 0;
-        self.image.clone().wait_for(ready).await.unwrap();
+        in_time(self.image.clone().wait_for(ready)).await.unwrap();
     }
 
     pub(super) async fn join(&self, incarnation: u8) -> i64 {
@@ -125,6 +125,11 @@ impl Node {
         self.root.shutdown().await;
         self.quorum.shutdown().await;
     }
+}
+
+/// Awaits `work`, and panics after a minute of real time.
+async fn in_time<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), work).await.expect("the wait timed out")
 }
 
 #[tokio::test]
@@ -201,7 +206,7 @@ async fn a_change_larger_than_an_entry_is_atomic() {
             if let Some(topic) = image.topic("big") {
                 return topic.partition_count();
             }
-            seen.changed().await.unwrap();
+            in_time(seen.changed()).await.unwrap();
         }
     });
     let topics = vec![NewTopic {
@@ -234,18 +239,21 @@ async fn a_restarted_controller_resumes_from_the_committed_image() {
     assert_eq!(node.create("a").await, ErrorCode::None);
     let before = node.controller.slot().get().unwrap().get_id();
     assert!(node.root.handle().restart_child("ClusterController").await.unwrap());
-    loop {
-        let topics = vec![NewTopic::automatic("b", None)];
-        // The old controller has stopped, and the new one is not active yet.
-        match node.controller.create_topics(topics, false).await {
-            Ok(created) => {
-                assert_eq!(created[0].error, ErrorCode::None);
-                break;
+    in_time(async {
+        loop {
+            let topics = vec![NewTopic::automatic("b", None)];
+            // The old controller has stopped, and the new one is not active yet.
+            match node.controller.create_topics(topics, false).await {
+                Ok(created) => {
+                    assert_eq!(created[0].error, ErrorCode::None);
+                    break;
+                }
+                Err(refusal) => assert_eq!(refusal.code, ErrorCode::NotController),
             }
-            Err(refusal) => assert_eq!(refusal.code, ErrorCode::NotController),
+            tokio::task::yield_now().await;
         }
-        tokio::task::yield_now().await;
-    }
+    })
+    .await;
     assert_ne!(node.controller.slot().get().unwrap().get_id(), before);
     assert_eq!(node.create("a").await, ErrorCode::TopicAlreadyExists);
     node.stop().await;

@@ -11,7 +11,7 @@ use odeon_records::{BatchBuilder, ControlRecord, control_batch};
 
 use super::harness::*;
 use crate::coordinators::log::{Entry, encode_batches};
-use crate::coordinators::memory::{MemoryLog, TestClock};
+use crate::coordinators::memory::{MemoryLog, TestClock, in_time};
 use crate::coordinators::{CoordinatorLogError, CoordinatorRecord};
 use crate::group::log::load;
 use crate::group::message::*;
@@ -50,10 +50,13 @@ impl World {
 
     /// Waits until the coordinator has loaded. Advances the clock, so that a restart's backoff ends.
     async fn until_loaded(&self) {
-        while self.groups.list(ListFilter::default()).await.is_err() {
-            self.clock.advance_ms(10);
-            tokio::task::yield_now().await;
-        }
+        in_time(async {
+            while self.groups.list(ListFilter::default()).await.is_err() {
+                self.clock.advance_ms(10);
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
     }
 
     async fn commit(&self, offset: i64) -> ErrorCode {
@@ -80,10 +83,13 @@ impl World {
         let id = first.member_id;
         let request = rejoin(&id);
         let joining = spawn(async move { groups.join(request).await });
-        while !joining.is_finished() {
-            self.clock.advance_ms(100);
-            tokio::task::yield_now().await;
-        }
+        in_time(async {
+            while !joining.is_finished() {
+                self.clock.advance_ms(100);
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
         assert_eq!(joining.await.unwrap().generation, 1);
         let assignments = vec![(id.clone(), share_of(&id))];
         let reply = self.groups.sync(SyncRequest { assignments, ..sync(&id, 1) }).await;
@@ -132,9 +138,12 @@ async fn replies_and_reads_wait_for_the_commit_but_heartbeats_do_not() {
     let request = commit("t", &id, 1, 9);
     let committing = spawn(async move { groups.commit(request).await });
     // The heartbeat follows the commit in the mailbox.
-    while world.log.end() < 2 {
-        assert_eq!(world.heartbeat(&id).await, ErrorCode::None);
-    }
+    in_time(async {
+        while world.log.end() < 2 {
+            assert_eq!(world.heartbeat(&id).await, ErrorCode::None);
+        }
+    })
+    .await;
     let groups = world.groups.clone();
     let reading = spawn(async move { groups.describe(GROUP.to_owned()).await });
     for _ in 0..20 {
@@ -156,9 +165,12 @@ async fn requests_during_an_append_share_the_next_append() {
         let groups = world.groups.clone();
         commits.push(spawn(async move { groups.commit(commit("t", "", -1, offset)).await }));
     }
-    while world.log.appends() == 0 {
-        tokio::task::yield_now().await;
-    }
+    in_time(async {
+        while world.log.appends() == 0 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     // The reply to a heartbeat shows that all earlier commits were handled.
     world.heartbeat("nobody").await;
     world.log.release();
@@ -203,9 +215,12 @@ async fn parked_requests_fail_when_the_coordinator_stops() {
     let world = World::ready().await;
     let groups = world.groups.clone();
     let parked = spawn(async move { groups.join(old_style()).await });
-    while world.state().await != GroupState::PreparingRebalance {
-        tokio::task::yield_now().await;
-    }
+    in_time(async {
+        while world.state().await != GroupState::PreparingRebalance {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     world.log.fail_next(CoordinatorLogError::Failed("disk".to_owned()));
     let mut other = commit("t", "", -1, 1);
     other.group_id = "other".to_owned();
@@ -232,9 +247,12 @@ async fn a_session_expires_without_any_request() {
     let before = world.log.end();
     world.clock.advance_ms(10_001);
     // The empty group reaches the log by itself.
-    while world.log.end() == before {
-        tokio::task::yield_now().await;
-    }
+    in_time(async {
+        while world.log.end() == before {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     assert_eq!(world.heartbeat(&id).await, ErrorCode::UnknownMemberId);
     assert_eq!(world.state().await, GroupState::Empty);
 }
@@ -284,10 +302,13 @@ async fn a_request_fails_if_its_append_is_never_committed() {
     world.log.hold();
     let groups = world.groups.clone();
     let committing = spawn(async move { groups.commit(commit("t", "", -1, 1)).await });
-    while !committing.is_finished() {
-        world.clock.advance_ms(100);
-        tokio::task::yield_now().await;
-    }
+    in_time(async {
+        while !committing.is_finished() {
+            world.clock.advance_ms(100);
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     let refused = committing.await.unwrap();
     assert_eq!(refused.err(), Some(ErrorCode::CoordinatorNotAvailable));
 }

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::harness::{ID, TIMEOUT_MS};
 use crate::coordinators::CoordinatorLogError;
-use crate::coordinators::memory::{MemoryLog, TestClock};
+use crate::coordinators::memory::{MemoryLog, TestClock, in_time};
 use crate::producer_ids::Producer;
 use crate::transaction::actor::Pending;
 use crate::transaction::message::*;
@@ -72,10 +72,13 @@ impl World {
         let options = SupervisorOptions::new("coordinators", shared);
         let root = Supervisor::start_root(options, vec![spec]).await.unwrap();
         let world = Self { log, clock, cluster, transactions, _root: root };
-        while world.transactions.list(ListFilter::default()).await.is_err() {
-            world.clock.advance_ms(10);
-            tokio::task::yield_now().await;
-        }
+        in_time(async {
+            while world.transactions.list(ListFilter::default()).await.is_err() {
+                world.clock.advance_ms(10);
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
         world
     }
 
@@ -108,9 +111,12 @@ impl World {
 
     async fn until(&self, state: TransactionState) {
         let id = || ID.to_owned();
-        while self.transactions.describe(id()).await.unwrap().state != state {
-            tokio::task::yield_now().await;
-        }
+        in_time(async {
+            while self.transactions.describe(id()).await.unwrap().state != state {
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
     }
 
     fn asked(&self) -> usize {
@@ -134,9 +140,12 @@ async fn markers_are_written_once_the_decision_is_committed() {
         };
         transactions.end(request).await
     });
-    while world.log.appends() == appends {
-        tokio::task::yield_now().await;
-    }
+    in_time(async {
+        while world.log.appends() == appends {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }
@@ -144,9 +153,12 @@ async fn markers_are_written_once_the_decision_is_committed() {
     world.log.release();
     let next = committing.await.unwrap().unwrap();
     assert_eq!(next.epoch, producer.epoch + 1);
-    while world.asked() == 0 {
-        tokio::task::yield_now().await;
-    }
+    in_time(async {
+        while world.asked() == 0 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     assert_eq!(world.cluster.asked.lock().unwrap()[0].1, 3);
     assert_eq!(world.add(next).await, Err(ErrorCode::ConcurrentTransactions));
     world.cluster.may_write.notify_one();
@@ -161,9 +173,12 @@ async fn a_restarted_coordinator_completes_prepared_transactions() {
     world.add(producer).await.unwrap();
     world.commit(producer).await.unwrap();
     let next = World::start(world.log.clone()).await;
-    while next.asked() == 0 {
-        tokio::task::yield_now().await;
-    }
+    in_time(async {
+        while next.asked() == 0 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     next.cluster.may_write.notify_one();
     next.until(TransactionState::CompleteCommit).await;
 }
@@ -187,16 +202,19 @@ async fn a_decision_whose_append_failed_has_no_effect() {
     world.log.fail_next(failure);
     let lost = world.commit(producer).await;
     assert_eq!(lost, Err(ErrorCode::CoordinatorNotAvailable));
-    loop {
-        world.clock.advance_ms(100);
-        match world.transactions.describe(ID.to_owned()).await {
-            Ok(described) => {
-                assert_eq!(described.state, TransactionState::Ongoing);
-                break;
+    in_time(async {
+        loop {
+            world.clock.advance_ms(100);
+            match world.transactions.describe(ID.to_owned()).await {
+                Ok(described) => {
+                    assert_eq!(described.state, TransactionState::Ongoing);
+                    break;
+                }
+                Err(_) => tokio::task::yield_now().await,
             }
-            Err(_) => tokio::task::yield_now().await,
         }
-    }
+    })
+    .await;
     world.commit(producer).await.unwrap();
 }
 

@@ -76,18 +76,24 @@ async fn the_children_of_a_killed_supervisor_end_in_the_order_of_their_starts() 
 
     let killed = root.handle().kill("inner", Duration::from_secs(1)).await;
     assert_eq!(killed, Ok(true));
-    while child(&root, "inner").await.restarts == 0 {
-        stage.clock.sleep(Duration::from_millis(1)).await;
-    }
+    in_time(async {
+        while child(&root, "inner").await.restarts == 0 {
+            stage.clock.sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
     until(&stage, &root, "inner", ChildState::Running).await;
     let log = stage.take_log();
     let log: Vec<&str> = log.split(' ').filter(|entry| entry.starts_with('~')).collect();
     assert_eq!(log, ends, "killed on request");
 
     assert_eq!(root.shutdown().await, RootExit::Stopped);
-    while stage.log.lock().unwrap().len() < NAMES.len() {
-        stage.clock.sleep(Duration::from_millis(1)).await;
-    }
+    in_time(async {
+        while stage.log.lock().unwrap().len() < NAMES.len() {
+            stage.clock.sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
     assert_eq!(stage.take_log(), ends.join(" "), "killed by its supervisor");
 }
 
@@ -147,9 +153,12 @@ async fn a_failing_subtree_is_restarted_as_a_whole_by_its_parent() {
     );
 
     stage.tell("x", Do::Panic);
-    while child(&root, "inner").await.restarts == 0 {
-        stage.clock.sleep(Duration::from_millis(1)).await;
-    }
+    in_time(async {
+        while child(&root, "inner").await.restarts == 0 {
+            stage.clock.sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
     until(&stage, &root, "inner", ChildState::Running).await;
     stage.incarnation("y", 0).await;
     stage.incarnation("a", 0).await;

@@ -21,9 +21,12 @@ async fn a_child_with_back_off_is_retried_with_growing_pauses_and_never_escalate
     };
     let children = vec![stage.puppet("a", Restart::Permanent), spec];
     let root = Supervisor::start_root(stage.options(), children).await.unwrap();
-    while attempts.lock().unwrap().len() < 6 {
-        stage.clock.sleep(Duration::from_millis(100)).await;
-    }
+    in_time(async {
+        while attempts.lock().unwrap().len() < 6 {
+            stage.clock.sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
     let attempts = attempts.lock().unwrap().clone();
     for (pair, least) in attempts.windows(2).zip([1.0, 2.0, 3.2, 3.2, 3.2]) {
         assert!((least..least + 1.0).contains(&(pair[1] - pair[0]).as_secs_f64()));
@@ -62,9 +65,12 @@ async fn children_come_and_go_at_run_time() {
     assert_eq!(again, Err(AddChildError::NameTaken));
     handle.add_child(stage.puppet("t", Restart::Temporary)).await.unwrap();
     stage.tell("t", Do::Panic);
-    while handle.which_children(9).await.unwrap().1 > 1 {
-        stage.clock.sleep(Duration::from_millis(1)).await;
-    }
+    in_time(async {
+        while handle.which_children(9).await.unwrap().1 > 1 {
+            stage.clock.sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
     assert_eq!(handle.remove_child("a").await, Ok(true));
     assert_eq!(handle.remove_child("a").await, Ok(false));
     assert_eq!(stage.take_log(), "+a +t ~t -a ~a");
@@ -98,9 +104,12 @@ async fn a_start_that_hangs_can_be_removed_times_out_and_does_not_block_a_shutdo
         let handle = handle.clone();
         crate::spawn(async move { handle.add_child(hang()).await })
     };
-    while handle.which_children(9).await.unwrap().1 == 0 {
-        stage.clock.sleep(Duration::from_millis(1)).await;
-    }
+    in_time(async {
+        while handle.which_children(9).await.unwrap().1 == 0 {
+            stage.clock.sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
     assert_eq!(handle.remove_child("hang").await, Ok(true));
     assert!(matches!(adding.await.unwrap(), Err(AddChildError::StartFailed { .. })));
     let slow = hang().start_timeout(Duration::from_secs(3));
@@ -234,9 +243,12 @@ async fn a_crowd_of_temporary_children_comes_and_goes() {
     let extra = handle.add_child(stage.puppet("extra", Restart::Temporary)).await;
     assert_eq!(extra, Err(AddChildError::TooManyChildren));
     cells.drain(..CROWD / 2).for_each(|cell| cell.kill());
-    while handle.which_children(0).await.unwrap().1 > CROWD / 2 {
-        tokio::task::yield_now().await;
-    }
+    in_time(async {
+        while handle.which_children(0).await.unwrap().1 > CROWD / 2 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     let tree = handle.tree(10, Duration::from_secs(5)).await.unwrap();
     assert_eq!((tree.children.len(), tree.omitted), (10, CROWD / 2 - 10));
     assert_eq!(root.shutdown().await, RootExit::Stopped);
