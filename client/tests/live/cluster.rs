@@ -1,4 +1,4 @@
-//! The client against a live cluster: `ODEON_BOOTSTRAP=host:port cargo test -p odeon-client --test
+//! The client against a live cluster: `ODEON_TEST_BOOTSTRAP=host:port cargo test -p odeon-client --test
 //! live cluster:: -- --ignored`. Any Kafka since 3.0 will do; topics and groups are made and deleted.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,8 @@ use odeon_model::{ErrorCode, TopicPartition};
 const SOON: Duration = Duration::from_secs(30);
 
 async fn client() -> Client {
-    let bootstrap = std::env::var("ODEON_BOOTSTRAP").expect("ODEON_BOOTSTRAP names the cluster");
+    let bootstrap =
+        std::env::var("ODEON_TEST_BOOTSTRAP").expect("ODEON_TEST_BOOTSTRAP names the cluster");
     Client::connect(&bootstrap).await.unwrap()
 }
 
