@@ -1,14 +1,21 @@
-//! Each example, run as a new user would, prints the output that its header comment shows.
+//! Each example, run as a new user would, does what its header comment says.
 
 // Processes of a test are started directly.
 #![allow(clippy::disallowed_methods)]
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
-use odeon_tests::process::example;
+use odeon_launcher::{poll, poll_until};
+use odeon_tests::process::{NodeProcess, Process, STOP_LIMIT, binary, example};
+
+/// The limit of each wait.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The output that follows `$ COMMAND` in an example's header comment.
 fn promised(example: &str, command: &str) -> String {
@@ -23,11 +30,24 @@ fn promised(example: &str, command: &str) -> String {
     output.map(|line| format!("{}\n", &line[1..])).collect()
 }
 
+/// Starts a program that keeps its log and its Streams state in `home`.
+fn start(command: &mut Command, home: &Path) -> Process {
+    command.env("TMPDIR", home).env("XDG_STATE_HOME", home);
+    Process::start(command, &home.join("log")).unwrap()
+}
+
+/// Runs a program that must succeed, and returns its output.
+fn output(command: &mut Command) -> String {
+    let home = tempfile::tempdir().unwrap();
+    let mut process = start(command, home.path());
+    let status = process.exit(TIMEOUT).unwrap();
+    let log = fs::read_to_string(home.path().join("log")).unwrap();
+    assert!(status.success(), "{command:?}: {status}\n{log}");
+    std::iter::from_fn(|| process.next_line(TIMEOUT).ok()).map(|line| line + "\n").collect()
+}
+
 fn check(name: &str) {
-    let output = Command::new(example(name)).output().unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{errors}");
-    let printed = String::from_utf8(output.stdout).unwrap();
+    let printed = output(&mut Command::new(example(name)));
     assert_eq!(printed, promised(name, &format!("cargo run --example {name}")));
 }
 
@@ -86,9 +106,55 @@ fn connector_actor_prints_its_documented_output() {
     check("connector_actor");
 }
 
+#[test]
+fn shop_sums_the_revenue_of_each_country() {
+    let printed = output(&mut Command::new(example("shop")));
+    let (topology, revenue) = printed.split_once("\n\n").unwrap();
+    assert!(topology.starts_with("application shop\n"), "{topology}");
+    let mut revenue = Vec::from_iter(revenue.lines());
+    revenue.sort_unstable();
+    let expected = [
+        "NZ: Revenue { minute_ms: 0, cents: 350 }",
+        "unknown: Revenue { minute_ms: 0, cents: 999 }",
+    ];
+    assert_eq!(revenue, expected);
+}
+
+#[test]
+fn word_count_commits_the_count_of_each_word_and_stops_at_a_signal() {
+    let mut word_count = Command::new(example("word_count"));
+    let node = NodeProcess::start(&[
+        ("transaction.state.log.replication.factor", "1"),
+        ("transaction.state.log.min.isr", "1"),
+        ("transaction.state.log.num.partitions", "2"),
+    ]);
+    let address = node.address().to_string();
+    let odeon = |arguments: &str| {
+        let mut command = Command::new(binary());
+        output(command.args(arguments.split(' ')).args(["-b", &address]).current_dir(node.home()))
+    };
+    fs::write(node.home().join("lines.txt"), "To be or\nnot to be\n").unwrap();
+    odeon("topic create lines word-counts");
+    odeon("produce lines --file lines.txt");
+
+    let mut application = start(word_count.arg(&address), node.home());
+    let expected = BTreeMap::from([("be", "2"), ("not", "1"), ("or", "1"), ("to", "2")]);
+    let counted = poll(TIMEOUT, || {
+        let updates =
+            odeon(r"consume word-counts --from beginning --until-end --committed --format %k=%s\n");
+        let latest = BTreeMap::from_iter(updates.lines().map(|line| line.split_once('=').unwrap()));
+        (latest == expected).then_some(()).ok_or_else(|| updates.clone())
+    });
+    let status = application.stop("TERM", STOP_LIMIT).unwrap();
+    assert_eq!(counted, Ok(()));
+    assert!(status.success(), "{status}");
+}
+
 /// The head and the body of an HTTP response.
 fn request(address: &str, what: &str, body: &str) -> (String, String) {
-    let mut stream = TcpStream::connect(address).unwrap();
+    let mut stream = TcpStream::connect_timeout(&address.parse().unwrap(), TIMEOUT).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
     let length = body.len();
     let request = format!(
         "{what} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
@@ -108,44 +174,36 @@ fn ask(address: &str, what: &str, body: &str) -> String {
 }
 
 /// Starts a web service on a free port, and returns it with its address.
-fn serve(command: &mut Command) -> (Child, String) {
-    let mut service = command.env("PORT", "0").stdout(Stdio::piped()).spawn().unwrap();
-    let mut line = String::new();
-    let mut output = BufReader::new(service.stdout.take().unwrap());
-    output.read_line(&mut line).unwrap();
-    (service, line.trim().trim_start_matches("listening on http://").to_owned())
+fn serve(name: &str, home: &Path) -> (Process, String) {
+    let service = start(Command::new(example(name)).env("PORT", "0"), home);
+    let address = service.text_after("listening on http://", TIMEOUT).unwrap();
+    (service, address)
 }
 
 #[test]
 fn the_streams_service_counts_words_as_documented() {
-    let state = tempfile::tempdir().unwrap();
-    let (mut service, address) =
-        serve(Command::new(example("streams_service")).env("TMPDIR", state.path()));
+    let home = tempfile::tempdir().unwrap();
+    let (_service, address) = serve("streams_service", home.path());
     ask(&address, "POST /lines", "to be or not to be");
     let expected = promised("streams_service", "curl http://127.0.0.1:8080/words/be");
-    while request(&address, "GET /words/be", "").1 != expected {
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    poll_until("the count of a word", TIMEOUT, || {
+        request(&address, "GET /words/be", "").1 == expected
+    });
     assert!(
         ask(&address, "GET /metrics", "")
             .contains("odeon_streams_instances{application=\"word-service\"} 1")
     );
-    service.kill().unwrap();
-    service.wait().unwrap();
 }
 
 #[test]
 fn the_web_service_responds_as_documented() {
-    let (mut service, address) = serve(&mut Command::new(example("web_service")));
+    let home = tempfile::tempdir().unwrap();
+    let (_service, address) = serve("web_service", home.path());
     let address = &address;
     let shown = "http://127.0.0.1:8080";
     let command = format!("curl -d apples {shown}/orders");
     assert_eq!(ask(address, "POST /orders", "apples"), promised("web_service", &command));
     // The service consumes the record asynchronously.
     let expected = promised("web_service", &format!("curl {shown}/count"));
-    while ask(address, "GET /count", "") != expected {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    service.kill().unwrap();
-    service.wait().unwrap();
+    poll_until("the count of orders", TIMEOUT, || ask(address, "GET /count", "") == expected);
 }
