@@ -23,6 +23,8 @@ mod metrics;
 mod page;
 #[cfg(test)]
 mod settings;
+#[cfg(test)]
+mod snippets;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
