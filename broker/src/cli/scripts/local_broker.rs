@@ -53,8 +53,7 @@ pub(super) fn in_place_of(zookeeper: &str, bootstrap_flag: &str) -> Result<Strin
     let values = ZOOKEEPER_VARIABLES.iter().filter_map(|variable| env::var(variable).ok());
     let own = values.rev().find(|value| !value.is_empty());
     if !is_same_cluster(zookeeper, own.as_deref().unwrap_or("localhost")) {
-        let reason =
-            format!("{zookeeper} may be another cluster: it is not in KAFKA_ZOOKEEPER_CONNECT");
+        let reason = format!("{zookeeper} has another server or path than KAFKA_ZOOKEEPER_CONNECT");
         return Err(rejected(&reason));
     }
     let address = String::from_utf8_lossy(&address).into_owned();

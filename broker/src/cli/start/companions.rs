@@ -30,7 +30,7 @@ Delete this service, copy its converter settings into each connector, and create
 Other containers can use Connect's REST API only with TLS and a login: see docs/security/worker.md.
 For Java plugins, keep this service's previous image, with Odeon as its broker.";
 
-static SERVICES: [Service; 4] = [
+static SERVICES: [Service; 5] = [
     Service {
         name: "a schema registry",
         variables: &[
@@ -66,6 +66,11 @@ static SERVICES: [Service; 4] = [
         ],
         remedy: "Odeon has no REST proxy. Keep this service's previous image, with Odeon as its broker.",
     },
+    Service {
+        name: "ZooKeeper",
+        variables: &["ZOOKEEPER_CLIENT_PORT", "ZOO_MY_ID", "ZOO_SERVERS"],
+        remedy: "Odeon needs no ZooKeeper. Delete this service, and its entries in `depends_on`.",
+    },
 ];
 
 /// A service, and the variable that configures it.
@@ -97,8 +102,7 @@ impl Companion {
         let (variable, name) = (self.variable, self.service.name);
         format!(
             "ignoring {variable} and the other variables of {name}; this container runs a broker. \
-             If it was meant to be {name}:\n{}",
-            self.service.remedy
+             If it was meant to be {name}, see docs/containers.md"
         )
     }
 }

@@ -298,6 +298,7 @@ fn another_services_variables_stop_a_container_that_is_not_configured_as_a_broke
         "CONNECT_BOOTSTRAP_SERVERS",
         "CONFIG_STORAGE_TOPIC",
         "KAFKA_REST_BOOTSTRAP_SERVERS",
+        "ZOOKEEPER_CLIENT_PORT",
     ] {
         let failure = start_in(&format!("{name}=a"), &line).unwrap_err();
         assert!(failure.to_string().starts_with(name), "{failure}");
