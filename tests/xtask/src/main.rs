@@ -232,7 +232,7 @@ enum Command {
     Upgrade(upgrade::Arguments),
     /// Build a tarball and a Debian package in target/packages
     Package(package::Arguments),
-    /// Type-check for macOS, and run the tests with the fallbacks that macOS uses
+    /// Type-check for macOS and test its fallbacks, or exchange data with a node for arm64
     Portable(portable::Arguments),
 }
 

@@ -158,12 +158,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 /// The top-level modules of some crates, lowest first. A module may use itself and those before it.
 const LAYERS: &[(&[&str], &str)] = &[
     (
-        &[
-            "actors/controller/src/",
-            "actors/partition/src/",
-            "actors/group/src/",
-            "actors/src/",
-        ],
+        &["actors/controller/src/", "actors/partition/src/", "actors/group/src/", "actors/src/"],
         "refusal schemas_topic internal_topics settings limits balancer_mode balancer_moves restrictions \
          quota pattern client_metrics shell \
          controller producer_ids test_logs partition storage cleaner mover coordinators group transaction routers \
