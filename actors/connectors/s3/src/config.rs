@@ -8,7 +8,7 @@ use odeon_connect::{ConfigError, Password, Properties};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Writes records to objects in Amazon S3 or a compatible store, exactly once.
+/// Writes records to objects in Amazon S3 or a compatible store.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct S3Config {
     /// The bucket, which must exist.

@@ -255,7 +255,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Starts the node and returns when it is ready. In a cluster, that takes a majority of the controllers.
+    /// Starts the node and returns when it is ready. A new cluster needs all its controllers for that, and later starts
+    /// need a majority.
     ///
     /// Not cancel safe: cancelling shuts the node down uncleanly.
     ///
