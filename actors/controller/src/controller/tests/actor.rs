@@ -27,7 +27,8 @@ impl Node {
     async fn start(dir: &Path, voters: i32) -> Self {
         let clock: SharedClock = Arc::new(SystemClock::new());
         let network = LocalNetwork::new(clock.clone());
-        let retry_timeout = Duration::from_millis(300);
+        // A sole voter retries a slow request as in production. Without a majority, retries only delay the error.
+        let retry_timeout = Duration::from_millis(if voters == 1 { 15_000 } else { 300 });
         Self::start_in(&network, clock, dir, 1, voters, retry_timeout).await
     }
 
