@@ -104,6 +104,7 @@ mod released {
     #[derive(Serialize, Deserialize)]
     pub enum Response {
         Reply(#[serde(with = "odeon_mesh::payload")] Bytes),
+        Unavailable(String),
     }
 
     /// `Origin { from: ADDRESS }`.
@@ -123,8 +124,8 @@ async fn requests_from_and_to_a_node_of_0_1_1_use_its_encoding() {
         body: released::BODY,
     };
     let response = odeon_mesh::call(mesh, 1, "actor-ask", &request, TIMEOUT, 1_000);
-    let released::Response::Reply(reply) = response.await.unwrap();
-    assert_eq!(reply, released::BODY);
+    let response = response.await.unwrap();
+    assert!(matches!(response, released::Response::Reply(reply) if reply == released::BODY));
 
     mesh.unregister("actor-ask-readable");
     odeon_mesh::serve(mesh, "actor-ask", 1_000, |_, request: released::Request| {
@@ -174,5 +175,25 @@ async fn callers_of_a_busy_actor_are_served_in_turn_and_delay_no_other_actor() {
     }
     held.into_iter().for_each(|reply| reply.send(()).unwrap());
     assert!(callers.join_all().await.iter().all(Result::is_ok));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_rejected_shortly_before_its_deadline_is_not_sent_again() {
+    let node = Node::builder().actor(idle("echo").accepts(echo::<u32>)).start().await.unwrap();
+    assert_echoed(&node, 7_u32).await;
+    let mesh = &*node.handle().mesh;
+    let (attempt, attempts) = mpsc::unbounded_channel();
+    mesh.unregister("actor-ask-readable");
+    odeon_mesh::serve(mesh, "actor-ask-readable", 1_000, move |_, request: released::Request| {
+        attempt.send(()).unwrap();
+        async move {
+            // This is how long a node lets a request wait for a busy actor.
+            tokio::time::sleep(request.timeout * 9 / 10).await;
+            Ok(released::Response::Unavailable("it is busy".to_owned()))
+        }
+    });
+    node.actor::<u32, u32>("echo").on(1).ask(&0, Duration::from_secs(3)).await.unwrap_err();
+    assert_eq!(attempts.len(), 1);
     node.stop().await;
 }

@@ -212,6 +212,9 @@ impl Route {
     async fn send(&self, question: Question) -> Result<Body, AskError> {
         let clock = &self.router.clock;
         let backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(50));
+        // A later attempt could not be rejected before the deadline, and would only make the outcome unknown.
+        let start = clock.monotonic();
+        let last_attempt = start + max_wait(question.deadline.saturating_sub(start));
         let mut attempts = 0;
         loop {
             let node = self.router.gateway().map(|gateway| gateway.node.clone());
@@ -228,8 +231,7 @@ impl Route {
             };
             attempts += 1;
             let delay = backoff.delay(attempts);
-            // An attempt just before the deadline would only make the outcome unknown.
-            if clock.monotonic() + delay * 2 >= question.deadline {
+            if clock.monotonic() + delay >= last_attempt {
                 return Err(AskError::Unavailable(self.explain(cause)));
             }
             clock.sleep(delay).await;
