@@ -27,9 +27,7 @@ impl Node {
     async fn start(dir: &Path, voters: i32) -> Self {
         let clock: SharedClock = Arc::new(SystemClock::new());
         let network = LocalNetwork::new(clock.clone());
-        // A sole voter retries a slow request as in production. Without a majority, retries only delay the error.
-        let retry_timeout = Duration::from_millis(if voters == 1 { 15_000 } else { 300 });
-        Self::start_in(&network, clock, dir, 1, voters, retry_timeout).await
+        Self::start_in(&network, clock, dir, 1, voters).await
     }
 
     /// One of the nodes of a network.
@@ -39,7 +37,6 @@ impl Node {
         dir: &Path,
         id: i32,
         voters: i32,
-        retry_timeout: Duration,
     ) -> Self {
         let mesh: Arc<dyn Mesh> = Arc::new(network.node(id));
         let (machine, image) = ImageStateMachine::new("c".into());
@@ -75,8 +72,7 @@ impl Node {
             clock: clock.clone(),
             rng: Arc::new(Rng::from_seed(6)),
         };
-        let controller =
-            ControllerHandle::new(slot.clone(), link).with_retry_timeout(retry_timeout);
+        let controller = ControllerHandle::new(slot.clone(), link);
         serve(&*mesh, slot.clone());
         let arguments = ControllerArguments {
             quorum: quorum.clone(),
@@ -226,7 +222,8 @@ async fn no_controller_is_active_without_a_majority() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), 3).await;
     let topics = vec![NewTopic::automatic("t", None)];
-    let refusal = node.controller.create_topics(topics, false).await.unwrap_err();
+    let controller = node.controller.with_retry_timeout(Duration::from_millis(300));
+    let refusal = controller.create_topics(topics, false).await.unwrap_err();
     assert_eq!(refusal.code, ErrorCode::NotController);
     node.stop().await;
 }

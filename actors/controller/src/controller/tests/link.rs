@@ -6,7 +6,7 @@ use odeon_mesh::{Cut, LinkFault, LocalNetwork};
 use super::actor::Node;
 use super::*;
 
-const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Delays messages beyond every timeout.
 const SLOW: LinkFault = LinkFault {
@@ -30,7 +30,7 @@ impl Three {
         let mut nodes = Vec::new();
         for id in 1..=3 {
             let (dir, clock) = (dir.path().join(id.to_string()), clock.clone());
-            nodes.push(Node::start_in(&network, clock, &dir, id, 3, RETRY_TIMEOUT).await);
+            nodes.push(Node::start_in(&network, clock, &dir, id, 3).await);
         }
         let three = Self { _dir: dir, network, nodes };
         for id in 1..=3 {
@@ -186,7 +186,7 @@ async fn only_a_node_without_a_broker_registers_as_a_controller() {
     let three = Three::start().await;
     let mut image = three.node(1).image.clone();
     let registered = image.wait_for(|image| image.controllers().count() > 0);
-    let image = odeon_kernel::clock::timeout(&SystemClock::new(), RETRY_TIMEOUT, registered)
+    let image = odeon_kernel::clock::timeout(&SystemClock::new(), TIMEOUT, registered)
         .await
         .unwrap()
         .unwrap();
