@@ -235,8 +235,9 @@ impl Environment {
             any KAFKA_LISTENER_SECURITY_PROTOCOL_MAP, and KAFKA_ODEON_CLUSTER_SECRET";
         let settings = SIGNS_OF_PEERS.iter().filter_map(|key| {
             let number = self.settings.get(*key)?.trim().parse::<i64>().ok()?;
-            (number > 1 && number != FIRST_GENERATED_ID)
-                .then_some(format!("{}={number}", self.variable(key)?))
+            let is_first_id =
+                matches!(*key, "broker.id" | "node.id") && number == FIRST_GENERATED_ID;
+            (number > 1 && !is_first_id).then_some(format!("{}={number}", self.variable(key)?))
         });
         let replicated = topics.iter().filter(|topic| topic.replication_factor > Some(1));
         let replicated = replicated.map(|_| topics::VARIABLE.to_owned());
