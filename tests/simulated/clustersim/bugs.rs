@@ -74,6 +74,7 @@ fn a_watermark_that_counts_unsynced_followers_is_found() {
 }
 
 #[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn truncating_to_the_high_watermark_is_found() {
     find_in_swarm(Bug::CutToWatermark, "redundant Faults SuccessorFails", 0, COMMITTED_RECORD_LOST);
 }
@@ -278,11 +279,13 @@ fn a_copy_that_accepts_a_producers_batch_is_found() {
 }
 
 #[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn copying_records_before_their_schemas_is_found() {
     find(Bug::RecordsBeforeSchemas, Suite::Mirror, 3, &["before its schema"]);
 }
 
 #[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn copying_positions_before_their_records_is_found() {
     find(Bug::PositionsBeforeRecords, Suite::Mirror, 3, &["before its records"]);
 }

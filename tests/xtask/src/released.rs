@@ -1,6 +1,6 @@
 //! The released commits, which later builds stay compatible with: their sources, binaries and examples.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -75,23 +75,32 @@ pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
 /// `cargo test --workspace` builds. It calls rustc directly, so nothing else is compiled or linked.
 pub(crate) fn check_examples() -> Result<()> {
     let libraries = libraries()?;
-    let mut commits = COMMITS.into_iter();
-    commits.try_for_each(|commit| check_examples_of(commit, &libraries))
+    let mut checked = BTreeSet::new();
+    COMMITS.into_iter().try_for_each(|commit| check_examples_of(commit, &libraries, &mut checked))
 }
 
-fn check_examples_of(commit: &str, libraries: &BTreeMap<String, String>) -> Result<()> {
+/// Skips an example whose text is in `checked`, because an earlier release has the same one.
+fn check_examples_of(
+    commit: &str,
+    libraries: &BTreeMap<String, String>,
+    checked: &mut BTreeSet<Vec<u8>>,
+) -> Result<()> {
     let source = source(commit)?;
     let mut count = 0;
     for example in fs::read_dir(source.join("examples"))? {
+        let example = example?.path();
+        count += 1;
+        if !checked.insert(fs::read(&example)?) {
+            continue;
+        }
         let mut rustc = Command::new("rustc");
         rustc.args(["--edition=2024", "--emit=metadata", "--allow=deprecated"]);
-        rustc.arg(example?.path()).arg("--out-dir").arg(&source);
+        rustc.arg(example).arg("--out-dir").arg(&source);
         rustc.arg(format!("-Ldependency={}", sh::target().join("debug/deps").display()));
         for (name, file) in libraries {
             rustc.arg(format!("--extern={name}={file}"));
         }
         sh::run(rustc.current_dir(sh::root()))?;
-        count += 1;
     }
     println!("the {count} examples of {commit} compile unchanged");
     Ok(())
