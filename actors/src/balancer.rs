@@ -1,10 +1,10 @@
-//! Balancer: rebuilds the replicas of lost brokers and disks, fills new brokers and relieves full disks.
+//! Balancer: carries out operators' goals, rebuilds lost replicas, fills new brokers and relieves full disks.
 //!
 //! - **Supervised by** `Roles`, on every node; permanent. It acts only on the node of the active controller.
 //! - **Owns** when each broker was last up, the moves that are planned but not started, and its published status.
 //! - **Receives** no messages. In each round it reads the metadata image, and surveys the brokers' disks over the mesh.
 //! - **Changes** partitions only through the controller, as reassignments. `state` makes the decisions without I/O.
-//! - **A restart** or a failover discards the plan. The moves in progress are recorded in the metadata, and continue.
+//! - **A restart** or a failover discards the plan. Goals and moves in progress are in the metadata, and continue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use crate::restrictions::Restrictions;
 
 mod actor;
 mod cluster;
+mod periodic_election;
 mod plan;
 mod settings;
 mod state;

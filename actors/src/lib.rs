@@ -10,7 +10,7 @@
 //! | [`coordinators`], [`group`], [`transaction`] | GroupCoordinator, TransactionCoordinator | `actors/group` |
 //! | [`tiering`], [`share_partition`] | Archiver, RemoteCache, OffsetArchiver, SharePartition | this one |
 //! | [`quorum_guard`], [`peer_links`], [`broker`] | QuorumGuard, BrokerActor | this one |
-//! | [`node`], [`lag`] | None: the handles and measurements for the network layer | this one |
+//! | [`node`], [`lag`], [`recovered_offsets`] | None: the handles and measurements for the network layer | this one |
 //! | [`placement`], [`balancer`] | Balancer | this one |
 //!
 //! No layer parses or encodes HTTP or Kafka requests.
@@ -22,11 +22,12 @@ pub mod node;
 pub mod peer_links;
 pub mod placement;
 pub mod quorum_guard;
+pub mod recovered_offsets;
 pub mod share_partition;
 pub mod tiering;
 
 pub use odeon_actors_controller::{
-    balancer_mode, balancer_moves, client_metrics, controller, internal_topics, limits,
+    balancer_mode, balancer_moves, client_metrics, controller, goals, internal_topics, limits,
     producer_ids, quota, restrictions, schemas_topic, settings, shell,
 };
 pub use odeon_actors_group::{group, transaction};

@@ -24,6 +24,11 @@ pub(crate) use sizes::{even_bytes, relieve};
 pub(crate) use space::Level;
 pub use space::{Disk, Space};
 
+/// With this limit, a decommission fills disks up to 95 %, where the health check calls them almost full.
+pub const DECOMMISSION_MAX_PERCENT: i64 = 90;
+/// A rebalance relieves a disk that is fuller than this.
+pub const REBALANCE_MAX_PERCENT: i64 = 80;
+
 /// The rack of each node.
 pub type Racks = BTreeMap<NodeId, Option<String>>;
 
@@ -210,19 +215,21 @@ pub(crate) fn rack_gain(racks: &Racks, replicas: &[NodeId], from: NodeId, to: No
     i64::from(adds_rack(to)) - i64::from(adds_rack(from))
 }
 
-/// Makes a node the last choice of the partitions that it leads or is preferred for. `state` returns a partition's
-/// leader and in-sync replicas.
+/// Makes the drained nodes the last choice of the partitions that one of them leads or is preferred for. `state`
+/// returns a partition's leader and in-sync replicas.
 pub fn drain<'a>(
     partitions: &mut [Placement],
-    node: NodeId,
+    drained: &[NodeId],
     state: impl Fn(&Placement) -> (Option<NodeId>, &'a [NodeId]),
 ) {
     for partition in partitions {
         let (leader, isr) = state(partition);
-        if partition.replicas.first() == Some(&node) || leader == Some(node) {
+        if drained.iter().any(|id| partition.replicas.first() == Some(id) || leader == Some(*id)) {
             // The preferred replica must be able to lead.
-            let (replicas, unfit) = (&mut partition.replicas, &partition.unfit);
-            replicas.sort_by_key(|id| (unfit.contains(id), *id == node, !isr.contains(id)));
+            let unfit = &partition.unfit;
+            partition
+                .replicas
+                .sort_by_key(|id| (unfit.contains(id), drained.contains(id), !isr.contains(id)));
         }
     }
 }
@@ -257,21 +264,76 @@ pub fn decommission(
     held.sort_by_key(|(_, one)| Reverse(one.bytes));
     let mut left = Vec::new();
     for (index, partition) in held {
-        let (replicas, bytes) = (&partition.replicas, partition.bytes);
-        let free = || nodes.ids.iter().copied().filter(|id| nodes.can_serve(partition, *id));
-        let fitting = free().filter(|id| nodes.space.fits(*id, bytes, Level::Emergency));
-        let best = fitting.min_by_key(|id| {
-            let gain = rack_gain(&nodes.racks, replicas, node, *id);
-            let is_tight = !nodes.space.fits(*id, bytes, Level::Relief);
-            (nodes.risk(*id), -gain, is_tight, totals.rank(*id, bytes))
-        });
-        let Some(next) = best else {
-            let shortage = free().next().map_or(Shortage::Nodes, |_| Shortage::Space);
-            left.push((index, shortage));
-            continue;
-        };
-        nodes.assign(partition, node, next);
-        totals.shift(node, next, bytes);
+        match best_target(partition, Some(node), nodes, &totals) {
+            Ok(next) => {
+                nodes.assign(partition, node, next);
+                totals.shift(node, next, partition.bytes);
+            }
+            Err(shortage) => left.push((index, shortage)),
+        }
+    }
+    left
+}
+
+/// Chooses the node for a replica that must be added, possibly in place of the one on `leaving`.
+fn best_target(
+    partition: &Placement,
+    leaving: Option<NodeId>,
+    nodes: &Nodes,
+    totals: &Totals,
+) -> Result<NodeId, Shortage> {
+    let bytes = partition.bytes;
+    let free = || nodes.ids.iter().copied().filter(|id| nodes.can_serve(partition, *id));
+    let fitting = free().filter(|id| nodes.space.fits(*id, bytes, Level::Emergency));
+    let best = fitting.min_by_key(|id| {
+        let staying = partition.replicas.iter().copied().filter(|one| Some(*one) != leaving);
+        let racks = rack_count(&nodes.racks, staying.chain([*id]));
+        let is_tight = !nodes.space.fits(*id, bytes, Level::Relief);
+        (nodes.risk(*id), Reverse(racks), is_tight, totals.rank(*id, bytes))
+    });
+    best.ok_or_else(|| free().next().map_or(Shortage::Nodes, |_| Shortage::Space))
+}
+
+/// Gives each partition that is not fixed `factor` replicas, in as many racks as possible. Replicas that are out of
+/// sync are removed first. Returns the indexes of the partitions that stay below the factor.
+pub(crate) fn resize(
+    partitions: &mut [Placement],
+    factor: usize,
+    nodes: &mut Nodes,
+) -> Vec<(usize, Shortage)> {
+    let mut totals = Totals::new(partitions);
+    let mut left = Vec::new();
+    for (index, one) in partitions.iter_mut().enumerate().filter(|(_, one)| !one.is_fixed) {
+        while one.replicas.len() > factor {
+            let worst = one.replicas.iter().copied().max_by_key(|id| {
+                let others = one.replicas.iter().copied().filter(|other| other != id);
+                let is_unwanted = one.unfit.contains(id) || !nodes.ids.contains(id);
+                let racks = rack_count(&nodes.racks, others);
+                (
+                    one.lagging.contains(id),
+                    is_unwanted,
+                    racks,
+                    *id != one.replicas[0],
+                    totals.rank(*id, one.bytes),
+                )
+            });
+            let worst = worst.expect("the partition has replicas");
+            one.replicas.retain(|id| *id != worst);
+            totals.remove(worst, one.bytes);
+        }
+        while one.replicas.len() < factor {
+            match best_target(one, None, nodes, &totals) {
+                Ok(next) => {
+                    one.replicas.push(next);
+                    nodes.space.take(next, one.bytes);
+                    totals.add(next, one.bytes);
+                }
+                Err(shortage) => {
+                    left.push((index, shortage));
+                    break;
+                }
+            }
+        }
     }
     left
 }

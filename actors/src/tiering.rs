@@ -42,7 +42,7 @@ mod worker;
 
 pub use commit::RemotePartition;
 pub use context::TieringContext;
-pub use error::TieringError;
+pub use error::{FormatError, TieringError};
 pub use fuzz::fuzz_objects;
 pub use handle::{RemoteStorage, TieringCounters};
 pub(crate) use leader_start::StartingLeader;

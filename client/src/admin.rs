@@ -24,6 +24,7 @@ use crate::{Client, ClientError, Cluster, Topic};
 mod acls;
 mod configs;
 mod features;
+mod goals;
 mod group_cleanup;
 mod groups;
 mod health;

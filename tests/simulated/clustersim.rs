@@ -33,6 +33,8 @@ mod counts;
 mod entries;
 mod faults;
 mod features;
+mod goals;
+mod health;
 mod invariants;
 mod known;
 mod load;

@@ -497,7 +497,8 @@ impl TestCluster {
     /// The node's directories cannot be recovered.
     pub fn recover(&self, id: NodeId, into: Option<&str>) -> std::io::Result<String> {
         let disk: SharedDisk = Arc::new(self.disk(id).clone());
-        Node::recover_on(&self.config(id), &disk, into, &self.inner.builder.rng)
+        let now_ms = odeon_kernel::Clock::now_ms(self.node_clock(id));
+        Node::recover_at(&self.config(id), &disk, into, &self.inner.builder.rng, now_ms)
     }
 
     /// Partitions a node from all others. Neither side is notified.

@@ -54,9 +54,7 @@ fn offsets(node: &NodeProcess) -> serde_json::Value {
 
 #[test]
 fn a_topic_of_another_log_directory_is_served_with_its_records_and_its_groups() {
-    // Like a Kafka broker, this node leaves no journal when it is killed.
-    let mut old =
-        NodeProcess::start(&[("log.segment.bytes", "1048576"), ("odeon.log.journal.bytes", "0")]);
+    let mut old = NodeProcess::start(&[("log.segment.bytes", "1048576")]);
     let at = old.address().to_string();
     ok("topic create orders --partitions 2", &["-b", &at], "");
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
@@ -162,6 +160,21 @@ fn dump_log_prints_files_and_fails_on_corruption() {
     let printed: String =
         groups.map(|directory| ok("dump-log --offsets-decoder", &[path(directory)], "")).collect();
     assert!(printed.contains("group=readers orders-0: offset=2"), "{printed}");
+
+    // This is what remains of a killed node whose journal was deleted.
+    let meta = node.data().join("meta.properties");
+    let intact = std::fs::read_to_string(&meta).unwrap();
+    std::fs::write(&meta, intact.replace("version=1\n", "version=1-with-journal\n")).unwrap();
+    std::fs::remove_file(node.data().join(".kafka_cleanshutdown")).unwrap();
+    let target = node.home().join("imported");
+    let adopt = ["topic", "adopt", path(&directory), "--validate-only", "--data", path(&target)];
+    for (arguments, status) in [(&adopt[..], 0), (&["dump-log", path(&directory)][..], 1)] {
+        let output = odeon(arguments, "");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.code(), Some(status), "{text}");
+        assert!(text.contains("is damaged, so"), "{text}");
+    }
+    std::fs::write(&meta, intact).unwrap();
 
     let segment = directory.join("00000000000000000000.log");
     let mut bytes = std::fs::read(&segment).unwrap();

@@ -5,6 +5,7 @@
 //! while it matches the partition's reassignment, because a controller of an older release does not remove it.
 
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
+use odeon_model::goal::Goal;
 use odeon_model::{NodeId, PartitionId, TopicId};
 use odeon_schema::metadata::ConfigRecord;
 use serde::{Deserialize, Serialize};
@@ -91,19 +92,30 @@ pub enum Step {
     End,
     /// Makes a replica the preferred leader.
     Prefer(NodeId),
+    /// Reassigns the partition for a goal, unless that has been cancelled, changed or overridden.
+    Assign(Goal, Vec<NodeId>),
+    /// Takes back the reassignment of a goal.
+    Revert,
+    /// Elects the preferred leader.
+    Elect,
 }
 
-fn name((topic_id, partition): Key) -> String {
+pub(crate) fn name((topic_id, partition): Key) -> String {
     format!("{topic_id}:{partition}")
 }
 
 /// Returns the partitions that have a record, including those whose moves have finished.
 pub fn recorded(image: &MetadataImage) -> Vec<Key> {
+    keys_in(image, RESOURCE)
+}
+
+/// The partitions that are the keys of a config resource.
+pub(crate) fn keys_in(image: &MetadataImage, resource: &str) -> Vec<Key> {
     let parse = |name: &String| {
         let (topic_id, partition) = name.split_once(':')?;
         Some((topic_id.parse().ok()?, partition.parse().ok()?))
     };
-    let records = image.config_map(&ConfigResource::topic(RESOURCE));
+    let records = image.config_map(&ConfigResource::topic(resource));
     records.keys().filter_map(parse).collect()
 }
 
@@ -123,11 +135,17 @@ pub fn in_progress(image: &MetadataImage, key: Key) -> Option<Move> {
 
 /// The metadata record that stores or removes a move.
 pub(crate) fn record(key: Key, value: Option<Move>) -> ConfigRecord {
+    let text = value.map(|one| format!("{} {} {}", one.reason.name(), one.from, one.to));
+    entry(RESOURCE, name(key), text)
+}
+
+/// The metadata record that sets or removes a key of a config resource of the type `Topic`.
+pub(crate) fn entry(resource: &str, name: String, value: Option<String>) -> ConfigRecord {
     ConfigRecord {
         resource_type: ConfigResourceType::Topic.code(),
-        resource_name: RESOURCE.to_owned(),
-        name: name(key),
-        value: value.map(|one| format!("{} {} {}", one.reason.name(), one.from, one.to)),
+        resource_name: resource.to_owned(),
+        name,
+        value,
         ..Default::default()
     }
 }

@@ -43,12 +43,15 @@ pub use message::{
     ProducerIdBlock, QuotaAlteration, Reassignment, Refusal, TopicCreation, TopicOrigin, TopicRef,
     TopicResult, UpdateType,
 };
-pub use recovery::{EPOCH_GAP, recovered_image};
+pub use recovery::{
+    EPOCH_GAP, is_in_recovery_grace, last_epoch_before_recovery, note_recovery, recovered_image,
+    recovery_times,
+};
 pub use state::{
     AlterConfigPolicy, ControllerSettings, CreateTopicPolicy, MAX_PARTITIONS_PER_REQUEST,
     PRODUCER_ID_BLOCK, check_topic_name, remote_deletions, topic_name_problem,
 };
-pub use state::{owner_of, topic_writer, writer_of};
+pub use state::{due_for_election, owner_of, topic_writer, writer_of};
 
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,7 @@ pub mod balancer_mode;
 pub mod balancer_moves;
 pub mod client_metrics;
 pub mod controller;
+pub mod goals;
 pub mod internal_topics;
 pub mod limits;
 pub mod pattern;

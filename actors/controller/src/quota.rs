@@ -3,6 +3,7 @@
 //! As with Kafka's replication quotas, a transfer of any size may start while the quota is not exhausted, and its
 //! excess delays the next one. Unused quota accumulates for at most one second.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -13,7 +14,11 @@ use odeon_model::NodeId;
 use odeon_model::config::ConfigMap;
 
 use crate::balancer_moves::{self, Key};
+use crate::goals::Terms;
 use crate::settings::broker_setting;
+
+/// The longest wait before a quota is checked again, because its rate may change.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A token bucket of bytes.
 #[derive(Debug, Clone, Copy)]
@@ -117,7 +122,6 @@ impl BrokerQuota {
 
     /// Like [`Quota::wait`], but returns at most 100 ms, because the rate may change. The caller must check again.
     pub fn wait(&self) -> Option<Duration> {
-        const POLL_INTERVAL: Duration = Duration::from_millis(100);
         if self.image.get().broker(self.node_id).is_none() {
             // The rate is not known yet.
             return Some(POLL_INTERVAL);
@@ -140,38 +144,66 @@ pub struct ReplicaQuota {
     listed: BrokerQuota,
     /// For the replicas that the Balancer is adding (`odeon.balancer.bytes.per.second`).
     balancer: BrokerQuota,
+    /// For the new replicas of moves that have a rate of their own. Moves with the same rate share it.
+    by_rate: Mutex<BTreeMap<u64, Quota>>,
 }
 
 /// Which of the quotas of a [`ReplicaQuota`] apply to a transfer.
 #[derive(Debug, Clone, Copy)]
-pub struct Throttle<'a>([Option<&'a BrokerQuota>; 2]);
+pub struct Throttle<'a> {
+    settings: [Option<&'a BrokerQuota>; 2],
+    own_rate: Option<(&'a ReplicaQuota, u64)>,
+}
 
 impl ReplicaQuota {
     /// Selects the quotas for records that are sent to a partition's follower. `behind` is that follower if its log
     /// ends below the high watermark, so that in-sync replicas cost no metadata lookup.
     pub fn select(&self, key: Key, is_listed: bool, behind: Option<NodeId>) -> Throttle<'_> {
-        let is_moving = behind.is_some_and(|follower| {
-            let running = balancer_moves::in_progress(&self.balancer.image.get(), key);
-            running.is_some_and(|one| one.to == follower)
-        });
-        Throttle([is_listed.then_some(&self.listed), is_moving.then_some(&self.balancer)])
+        let mut throttle =
+            Throttle { settings: [is_listed.then_some(&self.listed), None], own_rate: None };
+        let Some(follower) = behind else {
+            return throttle;
+        };
+        let image = self.balancer.image.get();
+        let partition = image.partition_by_id(key.0, key.1);
+        if partition.is_some_and(|one| one.adding_replicas.contains(&follower)) {
+            throttle.own_rate = Terms::of(&image, key).rate.map(|rate| (self, rate));
+            if throttle.own_rate.is_none() && balancer_moves::in_progress(&image, key).is_some() {
+                throttle.settings[1] = Some(&self.balancer);
+            }
+        }
+        throttle
+    }
+
+    fn at_rate<T>(&self, rate: u64, work: impl FnOnce(&mut Quota, Duration) -> T) -> T {
+        /// A move that waits checks its quota far more often.
+        const UNUSED_AFTER: Duration = Duration::from_secs(60);
+        let now = self.balancer.clock.monotonic();
+        let mut quotas = locks::lock(&self.by_rate);
+        quotas.retain(|_, quota| now < quota.at + UNUSED_AFTER);
+        work(quotas.entry(rate).or_insert_with(|| Quota::new(rate, now)), now)
     }
 }
 
 impl Throttle<'_> {
     /// Whether any quota applies.
     pub fn applies(self) -> bool {
-        self.0.iter().any(Option::is_some)
+        self.own_rate.is_some() || self.settings.iter().any(Option::is_some)
     }
 
     /// The longest [`BrokerQuota::wait`].
     pub fn wait(self) -> Option<Duration> {
-        self.0.into_iter().flatten().filter_map(BrokerQuota::wait).max()
+        let own = self.own_rate.and_then(|(all, rate)| all.at_rate(rate, Quota::wait));
+        let others = self.settings.into_iter().flatten().filter_map(BrokerQuota::wait);
+        others.chain(own.map(|wait| wait.min(POLL_INTERVAL))).max()
     }
 
     /// Counts bytes against each quota.
     pub fn spend(self, bytes: usize) {
-        for quota in self.0.into_iter().flatten() {
+        if let Some((all, rate)) = self.own_rate {
+            all.at_rate(rate, |quota, now| quota.spend(bytes as u64, now));
+        }
+        for quota in self.settings.into_iter().flatten() {
             quota.spend(bytes);
         }
     }
@@ -203,6 +235,7 @@ impl ReplicationQuotas {
         let replicas = |setting| ReplicaQuota {
             listed: quota(setting),
             balancer: quota("odeon.balancer.bytes.per.second"),
+            by_rate: Mutex::default(),
         };
         Self {
             leader: Arc::new(replicas("leader.replication.throttled.rate")),

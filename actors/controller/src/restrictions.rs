@@ -70,6 +70,8 @@ pub struct Restrictions {
     pub decommissioned: BTreeSet<NodeId>,
     /// The brokers in `odeon.balancer.excluded.nodes`.
     pub drained: BTreeSet<NodeId>,
+    /// The brokers that the properties file lists in that setting. No command undrains them.
+    pub excluded_by_file: BTreeSet<NodeId>,
     /// The live brokers that fail to copy records from leaders.
     pub failing_to_copy: BTreeSet<NodeId>,
     /// The live brokers that cannot use the remote store.
@@ -99,7 +101,9 @@ impl Restrictions {
         };
         // An isolated broker misses many leaders, whereas each of its followers misses only that one.
         let most = live.iter().map(|(_, one)| one.unreachable_leaders).max().unwrap_or(0);
+        let in_file = statics.get(BalancerStatus::EXCLUDED_NODES).map_or("", String::as_str);
         Self {
+            excluded_by_file: entries(in_file).filter_map(|entry| entry.parse().ok()).collect(),
             decommissioned: listed_nodes(image, statics, DECOMMISSIONED_NODES),
             drained: listed_nodes(image, statics, BalancerStatus::EXCLUDED_NODES),
             failing_to_copy: select(&|one| one.cannot_append || one.unreachable_leaders > most / 2),

@@ -185,15 +185,6 @@ pub enum LogError {
         /// The directory.
         dir: PathBuf,
     },
-    /// A directory's segments may lack records that only its journal has.
-    #[error(
-        "{} has a journal with records that its segments may lack; start the node that owns it and stop it cleanly",
-        dir.display()
-    )]
-    JournalNotReplayed {
-        /// The directory.
-        dir: PathBuf,
-    },
     /// `meta.properties` belongs to another node or cluster.
     #[error("{} has {key}={found}, but this node expects {key}={wanted}", path.display())]
     WrongOwner {

@@ -31,6 +31,7 @@ mod partition;
 mod tools;
 
 pub use config::{LogConfig, SyncMode};
+pub use directories::journal_view::JournalView;
 pub use directories::manager::{
     Adopted, Adoption, Bookmark, LoadSummary, LogManager, ManagerConfig, Move, MoveStep,
 };
@@ -38,7 +39,7 @@ pub use directories::manager::{claim as claim_directory, join as join_directory}
 pub use directories::source::{LogSource, SourceLock, SourceReport};
 pub use error::{LogError, Result, later_if_full};
 pub use file_io::buffers::Buffer;
-pub use file_io::dir::{DirState, Lane};
+pub use file_io::dir::{DirState, Lane, RECOVERY_GRACE_MS};
 pub use file_io::journal::{CommittedEntries, JournalCommit};
 pub use file_io::stalls::Stalls;
 pub use format::epoch_cache::{EpochCache, EpochEntry};

@@ -28,6 +28,8 @@ pub const ELIGIBLE_LEADER_REPLICAS_FEATURE: &str = "eligible.leader.replicas.ver
 pub const TIERING_VERSION_FEATURE: &str = "odeon.tiering.version";
 /// The feature whose level 1 permits the retry backoff of share groups.
 pub const QUEUE_VERSION_FEATURE: &str = "odeon.queue.version";
+/// The feature whose level 1 permits goals, the rates of single moves, and the hand-over of leaderships.
+pub const OPERATIONS_VERSION_FEATURE: &str = "odeon.operations.version";
 
 /// A feature and its levels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +45,7 @@ pub struct Feature {
 }
 
 /// All features.
-pub const FEATURES: [Feature; 9] = [
+pub const FEATURES: [Feature; 10] = [
     Feature {
         name: METADATA_VERSION_FEATURE,
         min: MIN_METADATA_VERSION,
@@ -53,6 +55,7 @@ pub const FEATURES: [Feature; 9] = [
     Feature { name: ELIGIBLE_LEADER_REPLICAS_FEATURE, min: 0, max: 1, initial: 1 },
     Feature { name: GROUP_VERSION_FEATURE, min: 0, max: 1, initial: 1 },
     Feature { name: mirror::FEATURE, min: 0, max: 2, initial: 2 },
+    Feature { name: OPERATIONS_VERSION_FEATURE, min: 0, max: 1, initial: 1 },
     Feature { name: QUEUE_VERSION_FEATURE, min: 0, max: 1, initial: 1 },
     Feature { name: TIERING_VERSION_FEATURE, min: 0, max: 1, initial: 0 },
     Feature { name: SHARE_VERSION_FEATURE, min: 0, max: 2, initial: 2 },

@@ -1,7 +1,8 @@
 //! Storage: schedules the maintenance of a node's log directories.
 //!
 //! - **Supervised by** `Ground`; permanent, without backoff. A restart only restarts the timers. If all log directories
-//!   have failed, the actor keeps failing until `Ground` gives up and the process exits with an error.
+//!   have failed, the actor keeps failing until `Ground` gives up and the process exits with an error. So it
+//!   does if the metadata directory has vanished.
 //! - **Owns** nothing: the log directories belong to the [`LogManager`], a log to its writer.
 //! - **Receives** its own timers, and notifications of deleted and corrupt logs.
 //!
@@ -12,6 +13,7 @@
 //!
 //! Storage does not roll segments or apply retention itself. It notifies the replica's actor, and only if work is due.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +38,8 @@ pub struct Storage;
 pub struct StorageArguments {
     /// The log directories.
     pub logs: Arc<LogManager>,
+    /// `metadata.log.dir`.
+    pub metadata_dir: PathBuf,
     /// The leaders and followers to notify.
     pub routing: Arc<RoutingTable>,
     /// `log.retention.check.interval.ms`.
@@ -61,7 +65,7 @@ pub enum StorageMsg {
     Checkpoint,
     /// Remove the directories of deleted logs that are due.
     Delete,
-    /// Verify the checksums of the next part of the logs.
+    /// Check that the directories exist, and verify the checksums of the next part of the logs.
     Scrub,
     /// A read has found corruption in a log.
     Damaged,
@@ -70,10 +74,23 @@ pub enum StorageMsg {
 impl ractor::Message for StorageMsg {}
 
 impl StorageArguments {
-    /// Fails if all log directories are offline. The node then exits, as Kafka does, and the other nodes detect that.
-    fn check_any_works(&self) -> Result<(), ActorProcessingErr> {
+    /// Takes vanished log directories offline. Fails if all are offline, or if the metadata directory has vanished. The
+    /// node then exits, as Kafka does, and the other nodes detect that.
+    async fn check_directories(&self, round: usize) -> Result<(), ActorProcessingErr> {
+        let logs = self.logs.clone();
+        let metadata_dir = self.metadata_dir.clone();
+        let check = move || {
+            logs.fail_vanished(round);
+            logs.has_vanished(&metadata_dir)
+        };
+        let lacks_metadata = self.blocking.run(check).await;
         let failed = self.logs.directories().map(|dir| dir.offline_reason());
         match failed.collect::<Option<Vec<String>>>() {
+            None if lacks_metadata => {
+                let dir = self.metadata_dir.display();
+                Err(format!("the metadata directory {dir} was removed, emptied or unmounted")
+                    .into())
+            }
             None => Ok(()),
             Some(why) => Err(format!("all log directories have failed: {}", why.join("; ")).into()),
         }
@@ -85,6 +102,8 @@ impl StorageArguments {
 pub struct StorageState {
     arguments: StorageArguments,
     scrubbing: Scrubbing,
+    /// Counts the checks of the directories.
+    round: usize,
     /// The timer for the next removal of a deleted log.
     deletion_timer: Option<TaskGuard<()>>,
     _timers: [TaskGuard<()>; 6],
@@ -179,7 +198,7 @@ impl Actor for Storage {
         myself: ActorRef<StorageMsg>,
         arguments: StorageArguments,
     ) -> Result<StorageState, ActorProcessingErr> {
-        arguments.check_any_works()?;
+        arguments.check_directories(0).await?;
         let every = |interval: Duration, message: StorageMsg| {
             let (clock, to) = (arguments.clock.clone(), myself.clone());
             let interval = interval.max(Duration::from_millis(1));
@@ -234,6 +253,7 @@ impl Actor for Storage {
             _journals: journals::start(&arguments),
             arguments,
             scrubbing,
+            round: 0,
             deletion_timer: None,
             _timers: timers,
         })
@@ -275,7 +295,8 @@ impl Actor for Storage {
                 damaged.for_each(|log| state.report_corruption(log));
             }
             StorageMsg::Scrub => {
-                state.arguments.check_any_works()?;
+                state.round = state.round.wrapping_add(1);
+                state.arguments.check_directories(state.round).await?;
                 state.fill_reserves().await;
                 state.scrub().await;
             }

@@ -14,6 +14,7 @@ use odeon_mesh::{Mesh, MeshError};
 
 mod client;
 mod hello;
+mod rejection;
 mod server;
 mod wire;
 

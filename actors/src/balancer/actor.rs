@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use odeon_kernel::TaskGuard;
 use odeon_kernel::supervisor::{Backoff, ChildSpec};
 use odeon_metadata::MetadataImage;
 use odeon_model::{BalancerStatus, ErrorCode};
 
+use super::periodic_election;
 use super::settings::Settings;
 use super::state::{Inputs, State};
 use super::survey::{self, Surveys};
@@ -41,6 +43,7 @@ impl Balancer {
 
     async fn run(self) {
         let node = &self.node;
+        let _elections = TaskGuard::spawn(periodic_election::run(node.clone()));
         let mut state = State::new(node.clock.monotonic());
         let mut term = None;
         node.balancer.publish(BalancerStatus::default());
@@ -83,20 +86,34 @@ impl Balancer {
         let (mut state, mut decision) = node.blocking.run(decide).await;
         let elections = Vec::from_iter(decision.requests.iter().filter_map(|one| {
             let leader = image.partition_by_id(one.key.0, one.key.1)?.leader;
-            matches!(one.step, Step::Prefer(id) if id != leader).then_some(one.key)
+            (one.step == Step::Elect || matches!(one.step, Step::Prefer(id) if id != leader))
+                .then_some(one.key)
         }));
-        let behind = transfer::prepare(&*node.mesh, &image, &elections).await;
-        decision.requests.retain(|one| !behind.contains(&one.key));
+        let prepared = transfer::prepare(&*node.mesh, &image, &elections).await;
+        decision.requests.retain(|one| !prepared.behind.contains(&one.key));
         // An operator may have drained a node or switched the Balancer off meanwhile.
         if self.active_term() != term || !state.has_used(&Settings::read(node)) {
+            prepared.finish(&*node.mesh, &node.image.get()).await;
             return state;
         }
         let before = node.balancer.get();
         for problem in decision.status.problems.iter().filter(|_| before.problems.is_empty()) {
             tracing::warn!("{problem}");
         }
-        self.submit(&mut state, &image, decision.requests).await;
+        if self.submit(&mut state, &image, decision.requests).await {
+            prepared.finish(&*node.mesh, &node.image.get()).await;
+        }
         node.balancer.publish(decision.status);
+        let controller = node.controller.with_retry_timeout(Duration::ZERO);
+        for goal in decision.reached {
+            let name = goal.name();
+            match controller.finish_goal(goal).await {
+                Ok(()) => tracing::info!(goal = %name, "the Balancer has reached a goal"),
+                Err(refusal) => {
+                    tracing::warn!(goal = %name, %refusal, "the Balancer failed to end a goal; will retry")
+                }
+            }
+        }
         state
     }
 
@@ -109,33 +126,44 @@ impl Balancer {
         join_all(requests).await.into_iter().collect()
     }
 
+    /// Returns whether the outcome is known.
     async fn submit(
         &self,
         state: &mut State,
         image: &MetadataImage,
         requests: Vec<BalancerRequest>,
-    ) {
+    ) -> bool {
         if requests.is_empty() {
-            return;
+            return true;
         }
         // Without retries, a decision does not follow a failover to the next controller.
         let controller = self.node.controller.with_retry_timeout(Duration::ZERO);
         let results = match controller.balance(requests.clone()).await {
             Ok(results) => results,
             Err(refusal) => {
-                return tracing::warn!(%refusal, "the Balancer failed to reach the controller; will retry");
+                tracing::warn!(%refusal, "the Balancer failed to reach the controller; will retry");
+                return false;
             }
         };
         for (request, result) in requests.iter().zip(results) {
             match result {
                 Ok(()) => log(image, request),
                 Err(refusal) if refusal.code == ErrorCode::InvalidUpdateVersion => {}
+                Err(refusal)
+                    if matches!(request.step, Step::Assign(..) | Step::Revert | Step::Elect) =>
+                {
+                    state.reject(
+                        request.key,
+                        format!("The controller rejects the change ({refusal})"),
+                    );
+                }
                 Err(refusal) => {
                     let cause = format!("the controller rejects it ({refusal})");
                     state.postpone(request.key, cause, self.node.clock.monotonic());
                 }
             }
         }
+        true
     }
 }
 
@@ -147,7 +175,7 @@ fn log(image: &MetadataImage, request: &BalancerRequest) {
     let (one, event) = match (&request.step, balancer_moves::in_progress(image, request.key)) {
         (Step::Start(one), _) => (*one, "started"),
         (Step::End, Some(one)) => (one, "cancelled"),
-        (Step::End | Step::Prefer(_), _) => return,
+        _ => return,
     };
     let (topic, reason) = (&*topic.name, one.reason.name());
     let (from, to) = (one.from, one.to);

@@ -8,6 +8,7 @@ use odeon_model::{NodeId, PartitionId, TopicPartition};
 use super::state::Inputs;
 use super::survey::{Replica, Survey};
 use crate::balancer_moves::{self, Key};
+use crate::goals::Terms;
 use crate::limits::REPLICAS;
 use crate::placement::{Disk, Level, Nodes, Placement, Space};
 use crate::restrictions::{Condition, has_failed_directory};
@@ -44,7 +45,7 @@ pub(super) struct Cluster<'a> {
     pub(super) nodes: Nodes,
     /// The brokers that are down and have replicas.
     pub(super) down: BTreeSet<NodeId>,
-    /// The replicas of live brokers that are out of sync on a failed or full disk.
+    /// The replicas of live brokers that are out of sync on a failed or full disk, or alone on a full one.
     pub(super) stranded: BTreeSet<(NodeId, Key)>,
 }
 
@@ -85,6 +86,16 @@ impl<'a> Cluster<'a> {
             let name = TopicPartition::new(topic.name.clone(), index);
             if self.has_unusable_disk(inputs, id, &name, image) {
                 self.stranded.insert((id, key));
+            }
+        }
+        if image.replication_factor() == 1 && inputs.surveys.len() > 1 {
+            // An only replica stays in sync while it rejects writes.
+            let name = TopicPartition::new(topic.name.clone(), index);
+            let space = &self.nodes.space;
+            let mut own =
+                space.disks(image.leader).iter().filter(|disk| disk.size_of(&name).is_some());
+            if own.any(|disk| disk.is_almost_full() && space.excess(disk, Level::Emergency) > 0) {
+                self.stranded.insert((image.leader, key));
             }
         }
         lagging.retain(|_| obstacle.is_none());
@@ -131,8 +142,9 @@ impl Inputs {
     fn obstacle(&self, key: Key, partition: &PartitionImage) -> Option<Obstacle> {
         let mut replicas = partition.replicas.iter().filter_map(|id| self.replica(*id, key));
         if partition.is_reassigning() {
-            let own = balancer_moves::in_progress(&self.image, key);
-            Some(own.map_or(Obstacle::Reassignment, |_| Obstacle::OwnMove))
+            let is_own = balancer_moves::in_progress(&self.image, key).is_some()
+                || Terms::of(&self.image, key).goal.is_some();
+            Some(if is_own { Obstacle::OwnMove } else { Obstacle::Reassignment })
         } else if !partition.has_leader() {
             Some(Obstacle::NoLeader)
         } else if self.replica(partition.leader, key).is_none() {

@@ -91,12 +91,21 @@ impl Cluster<'_> {
          disk space, or delete data"
     }
 
+    /// Plans one move for each partition that could be in more racks.
+    pub(super) fn spreading(&self, held: &BTreeSet<Key>) -> Moves {
+        let mut plan = self.without(held);
+        placement::spread_racks(&mut plan, &mut self.nodes.clone());
+        self.moves_to(&plan, Reason::Rack)
+    }
+
     /// Plans to restore racks, or else to even out the nodes. Sizes alone start no plan, because they keep changing.
     pub(super) fn evening(&self, held: &BTreeSet<Key>) -> Moves {
-        let (mut plan, mut nodes) = (self.without(held), self.nodes.clone());
-        if placement::spread_racks(&mut plan, &mut nodes) > 0 {
-            return self.moves_to(&plan, Reason::Rack);
+        let spreading = self.spreading(held);
+        if !spreading.is_empty() {
+            return spreading;
         }
+        let mut plan = self.without(held);
+        let mut nodes = self.nodes.clone();
         if self.is_uneven(|replicas| replicas) && placement::even_counts(&mut plan, &mut nodes) > 0
         {
             placement::even_bytes(&mut plan, &mut nodes);
@@ -159,7 +168,7 @@ impl Cluster<'_> {
     }
 }
 
-fn explain_shortage(shortage: Shortage, partition: &Placement) -> &'static str {
+pub(super) fn explain_shortage(shortage: Shortage, partition: &Placement) -> &'static str {
     match shortage {
         Shortage::Nodes if partition.unfit.iter().any(|id| !partition.replicas.contains(id)) => {
             "The nodes that could take them are decommissioned or cannot use the remote store. Add a node, undrain \
@@ -173,7 +182,7 @@ fn explain_shortage(shortage: Shortage, partition: &Placement) -> &'static str {
 }
 
 /// The cause and the remedy of an obstacle to a repair.
-fn explain(obstacle: Obstacle) -> Option<&'static str> {
+pub(super) fn explain(obstacle: Obstacle) -> Option<&'static str> {
     Some(match obstacle {
         Obstacle::OwnMove => return None,
         Obstacle::Reassignment => {

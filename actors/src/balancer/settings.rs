@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use odeon_metadata::{ConfigResourceType, MetadataImage};
 use odeon_model::config::{BrokerLayers, Value};
+use odeon_model::goal::Goal;
 use odeon_model::{BalancerStatus, NodeId};
 
 use crate::balancer_mode;
+use crate::goals;
 use crate::node::NodeHandle;
+use crate::placement::{Racks, rack_count};
 use crate::settings::dynamic_layers;
 
 /// The longest time that a full disk's relief waits for files to be deleted.
@@ -85,13 +88,23 @@ impl Settings {
         }
     }
 
-    /// Whether a round needs the brokers' disks and sizes. Repairs do not while all replicas are in sync.
+    /// Whether a round needs the brokers' disks and sizes.
     pub(super) fn need_surveys(&self, image: &MetadataImage) -> bool {
         let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+        let pending = goals::list(image).pending;
         match self.mode {
+            _ if pending.iter().any(|one| !matches!(one.goal, Goal::Drain(_))) => true,
             Mode::Off => partitions.any(|one| one.is_reassigning()),
             Mode::Repair => {
-                partitions.any(|one| one.isr.len() < one.replicas.len() || one.is_reassigning())
+                let racks: Racks = image.brokers().map(|one| (one.id, one.rack.clone())).collect();
+                let all = rack_count(&racks, racks.keys().copied());
+                partitions.any(|one| {
+                    let count = one.replicas.len();
+                    one.isr.len() < count
+                        || one.is_reassigning()
+                        || count == 1 && racks.len() > 1
+                        || rack_count(&racks, one.replicas.iter().copied()) < all.min(count)
+                })
             }
             Mode::Balance => true,
         }

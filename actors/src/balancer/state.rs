@@ -1,8 +1,9 @@
 //! The Balancer's decisions. Pure.
 //!
-//! A round first ends the moves that have finished or should not continue. It then works on the most urgent of these:
+//! A round first ends the moves that have finished or should not continue. It then takes the next steps of the
+//! operators' goals, and works on the most urgent of these that the mode includes:
 //! repairing replicas, relieving full disks, restoring racks, evening out replicas, and evening out leaders. Each
-//! goal keeps those before it, so the moves end. Repairs are planned again in each round. The other plans are queued,
+//! one keeps those before it, so the moves end. Repairs are planned again in each round. The other plans are queued,
 //! and each of their moves is checked again when it starts.
 //!
 //! Operators' reassignments that do not advance are reported in any mode. The Balancer never changes them.
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use odeon_kernel::stalls::STALLED_AFTER;
 use odeon_metadata::{MetadataDelta, MetadataImage};
+use odeon_model::goal::Goal;
 use odeon_model::{BalancerMove, BalancerStatus, NodeId, Offset, TopicPartition};
 
 use super::cluster::{Cluster, Obstacle};
@@ -20,15 +22,19 @@ use super::plan::{Moves, list};
 use super::settings::{Mode, Settings};
 use super::survey::Surveys;
 use crate::balancer_moves::{self, BalancerRequest, Key, Move, Reason, Step};
+use crate::goals::Terms;
 use crate::placement::Level;
 use crate::restrictions::Restrictions;
 
 mod goals;
+mod priorities;
 
 /// A move whose replica comes no closer to its leader for this long is cancelled, and retried as long after.
 pub(super) const STALL: Duration = Duration::from_secs(300);
 /// How long evening out leaves a partition that an operator has moved, and adds nothing to a relieved node.
 pub(super) const HOLD: Duration = Duration::from_secs(3_600);
+/// Per partition of the cluster, the time until blocked goals are planned again. They may stay blocked for days.
+const BLOCKED_BACKOFF: Duration = Duration::from_micros(100);
 
 /// What a round decides on.
 #[derive(Debug)]
@@ -44,6 +50,7 @@ pub(super) struct Inputs {
 #[derive(Debug)]
 pub(super) struct Decision {
     pub(super) requests: Vec<BalancerRequest>,
+    pub(super) reached: Vec<Goal>,
     pub(super) status: BalancerStatus,
 }
 
@@ -54,8 +61,10 @@ struct Round<'a> {
     requests: Vec<BalancerRequest>,
     /// The moves that are in progress after the requests.
     running: Moves,
-    /// The repairs that wait for their turn.
-    waiting_repairs: usize,
+    /// The repairs and the steps of goals that wait for their turn.
+    waiting: usize,
+    reached: Vec<Goal>,
+    has_active_goal: bool,
     problems: Vec<String>,
 }
 
@@ -77,6 +86,9 @@ struct Term {
     /// The image of the last round, unless the Balancer was off.
     image: Option<Arc<MetadataImage>>,
     queue: Moves,
+    goals: goals::Memory,
+    /// When the next round is due, if the last one had goals.
+    goals_due_at: Option<Duration>,
     /// When something last kept evening out from being planned.
     unsettled_at: Duration,
     /// Whether the last plan found no move, although the nodes are uneven.
@@ -91,7 +103,7 @@ struct Term {
     failed_at: BTreeMap<(NodeId, Key), Duration>,
     /// Since when each replica has been out of sync on a failed or full disk.
     stranded_at: BTreeMap<(NodeId, Key), Duration>,
-    /// The moves that the last round ended. Cancelling a move also removes its record.
+    /// The moves that the last round ended, or started for a goal. The next round may find no record of them.
     ended: BTreeSet<Key>,
     /// When an operator changed the replicas of a partition.
     held: BTreeMap<Key, Duration>,
@@ -122,10 +134,12 @@ impl State {
         self.term.last.as_ref().is_some_and(|(used, _)| used == settings)
     }
 
-    /// Whether the interval has passed, the settings have changed, or a move has finished.
+    /// Whether the interval has passed, the settings have changed, a move has finished, or there are goals.
     pub(super) fn is_due(&self, image: &MetadataImage, settings: &Settings, now: Duration) -> bool {
         let has_finished = |key| balancer_moves::in_progress(image, key).is_none();
+        let has_goals = || !crate::goals::list(image).pending.is_empty();
         !self.has_used(settings)
+            || self.term.goals_due_at.map_or_else(has_goals, |at| now >= at)
             || self.term.last.as_ref().is_some_and(|(_, at)| now >= *at + settings.interval)
             || balancer_moves::recorded(image).into_iter().any(has_finished)
     }
@@ -133,6 +147,11 @@ impl State {
     /// Leaves a partition alone for a while, so that the others continue, and reports why.
     pub(super) fn postpone(&mut self, key: Key, cause: String, now: Duration) {
         self.term.postponed.insert(key, (cause, now));
+    }
+
+    /// Notes why the step of a goal has failed.
+    pub(super) fn reject(&mut self, key: Key, cause: String) {
+        self.term.goals.reject(key, cause);
     }
 
     pub(super) fn decide(&mut self, inputs: &Inputs) -> Decision {
@@ -144,11 +163,20 @@ impl State {
         self.term.last = Some((settings.clone(), inputs.now));
         let mut problems = self.term.stuck_reassignments(inputs);
         let off = || "The Balancer is off.".to_owned();
-        if settings.mode == Mode::Off && balancer_moves::recorded(&inputs.image).is_empty() {
+        let pending = Vec::from_iter(
+            crate::goals::list(&inputs.image).pending.into_iter().map(|one| one.goal),
+        );
+        self.term.goals_due_at = (!pending.is_empty()).then_some(inputs.now);
+        if settings.mode == Mode::Off
+            && pending.is_empty()
+            && balancer_moves::recorded(&inputs.image).is_empty()
+        {
+            self.term.goals = goals::Memory::default();
             self.term.image = None;
             self.term.stranded_at.clear();
             return Decision {
                 requests: Vec::new(),
+                reached: Vec::new(),
                 status: BalancerStatus { problems, ..settings.status(off()) },
             };
         }
@@ -159,21 +187,30 @@ impl State {
             *round.cluster.nodes.failed_copies.entry(*node).or_default() += 1;
         }
         self.review_moves(&mut round);
-        let summary = match settings.mode {
+        round.has_active_goal = self.term.goals.pursue(&mut round, &pending);
+        if !pending.is_empty() && !round.has_active_goal && round.reached.is_empty() {
+            let backoff = BLOCKED_BACKOFF * round.cluster.partitions.len() as u32;
+            self.term.goals_due_at = Some(inputs.now + backoff);
+        }
+        let mut summary = match settings.mode {
             Mode::Off => off(),
-            Mode::Repair | Mode::Balance => self.pursue_goals(&mut round),
+            Mode::Repair | Mode::Balance => self.follow_mode(&mut round),
         };
-        let ends = round.requests.iter().filter(|one| one.step == Step::End);
+        if pending.len() > round.reached.len() && round.running.is_empty() {
+            summary = "Working on the goals that `odeon cluster goals` lists.".to_owned();
+        }
+        let ends =
+            round.requests.iter().filter(|one| matches!(one.step, Step::End | Step::Assign(..)));
         self.term.ended = ends.map(|one| one.key).collect();
         problems.append(&mut round.problems);
         problems.extend(self.term.postponements(&round.cluster));
         let status = BalancerStatus {
             moves: round.running.iter().map(|(key, one)| round.describe(*key, *one)).collect(),
-            planned: round.waiting_repairs + self.term.queue.len(),
+            planned: round.waiting + self.term.queue.len(),
             problems,
             ..settings.status(summary)
         };
-        Decision { requests: round.requests, status }
+        Decision { requests: round.requests, reached: round.reached, status }
     }
 
     /// Ends the moves that have finished or should not continue, and lists the others as running.
@@ -285,7 +322,11 @@ impl Term {
                     continue;
                 };
                 self.left_at.extend(old.difference(&new).map(|node| (*node, now)));
-                if balancer_moves::record_of(image, key).is_none() && !self.ended.contains(&key) {
+                let is_goal = [&before, image].iter().any(|one| Terms::of(one, key).goal.is_some());
+                if balancer_moves::record_of(image, key).is_none()
+                    && !self.ended.contains(&key)
+                    && !is_goal
+                {
                     self.held.insert(key, now);
                 }
             }
@@ -364,7 +405,9 @@ impl<'a> Round<'a> {
             cluster: Cluster::new(inputs),
             requests: Vec::new(),
             running: Moves::new(),
-            waiting_repairs: 0,
+            waiting: 0,
+            reached: Vec::new(),
+            has_active_goal: false,
             problems: Vec::new(),
         }
     }
@@ -416,8 +459,13 @@ impl<'a> Round<'a> {
         let partition = self.cluster.partitions[index].image;
         let has_purpose = match one.reason {
             // A broker that has recovered keeps its replica once that is in sync.
-            Reason::Repair => settings.mode != Mode::Off && !partition.isr.contains(&one.from),
-            Reason::Disk | Reason::Rack | Reason::Balance => settings.mode == Mode::Balance,
+            Reason::Repair
+                if partition.isr.contains(&one.from) && partition.replication_factor() > 1 =>
+            {
+                false
+            }
+            Reason::Repair | Reason::Rack => settings.mode != Mode::Off,
+            Reason::Disk | Reason::Balance => settings.mode == Mode::Balance,
         };
         has_purpose
             && image.is_active(one.to)

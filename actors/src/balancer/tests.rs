@@ -5,6 +5,7 @@ use odeon_model::NodeId;
 
 use crate::balancer_moves::Reason;
 
+mod goals;
 mod model;
 mod targets;
 
@@ -135,7 +136,7 @@ fn a_stalled_move_gives_way_to_the_others_and_is_reported_and_retried() {
 
 #[test]
 fn a_repair_gives_up_a_rack_only_if_it_must_and_the_rack_is_restored_later() {
-    let mut model = Model::new("balance", 3, 6);
+    let mut model = Model::new("repair", 3, 6);
     for (id, rack) in (1..).zip("abca".chars()) {
         model.broker(id).rack = Some(rack);
         model.broker(id).capacity = 1_000;

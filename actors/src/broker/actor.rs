@@ -165,6 +165,7 @@ pub struct BrokerState {
     _directories: TaskGuard<()>,
     _log_reports: TaskGuard<()>,
     _loss_reports: TaskGuard<()>,
+    _session_expiry: TaskGuard<()>,
 }
 
 #[ractor::async_trait]
@@ -189,6 +190,8 @@ impl Actor for BrokerActor {
             arguments.config.replication.replica_selector_class.is_some(),
         );
         server.serve(&*arguments.mesh);
+        let lag_max_ms = arguments.config.replication.lag_time_max_ms;
+        let lag_max = Duration::from_millis(u64::try_from(lag_max_ms).unwrap_or(0));
         handover::serve(&arguments);
         transfer::serve(&arguments);
         let removing = strays::Removing::new(myself.clone());
@@ -218,6 +221,7 @@ impl Actor for BrokerActor {
             _watching: watching,
             _suspension: suspension,
             _session: session,
+            _session_expiry: server.expire_sessions(lag_max),
             _directories: directories,
             _log_reports: log_reports,
         })
@@ -246,6 +250,9 @@ impl BrokerState {
     /// Brings the running replicas in line with the latest image.
     async fn reconcile(&mut self) {
         let image = self.arguments.image.get();
+        if let Some(recovered_ms) = crate::controller::recovery_times(&image).into_iter().max() {
+            self.arguments.logs.keep_restored(recovered_ms);
+        }
         // Before our registration is applied, an epoch in the image may be our predecessor's.
         let registered = image
             .broker(self.arguments.node_id)

@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
-use odeon_kernel::{Backoff, watch};
+use odeon_kernel::{Backoff, TaskGuard, watch};
 use odeon_log::LogManager;
 use odeon_model::{BrokerEpoch, ErrorCode, Uuid};
 
 use super::actor::{BrokerArguments, BrokerStatus};
 use super::condition::ConditionMonitor;
 use super::directories::report_losses;
+use super::transfer;
 use crate::controller::{
     BrokerHeartbeat, BrokerRegistration, HANDOFF_FEATURE, LOG_REPORTS_FEATURE,
 };
@@ -28,7 +29,9 @@ const STOPPING_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct Session {
     arguments: BrokerArguments,
     broker_epoch: BrokerEpoch,
+    /// Set once the node is stopping and its leaders are ready to be replaced. Heartbeats continue until then.
     stopping: watch::Receiver<bool>,
+    _preparing_stop: TaskGuard<()>,
     /// When the controller last responded to a heartbeat.
     last_response_at: Duration,
     condition: ConditionMonitor,
@@ -36,8 +39,10 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(arguments: BrokerArguments) -> Self {
+        let (ready, stopping) = watch::channel(false);
         Self {
-            stopping: arguments.stopping.subscribe(),
+            stopping,
+            _preparing_stop: TaskGuard::spawn(prepare_stop(arguments.clone(), ready)),
             arguments,
             broker_epoch: -1,
             last_response_at: Duration::ZERO,
@@ -184,6 +189,19 @@ impl Session {
             arguments.status.publish(BrokerStatus { unfenced: false, ..(*status).clone() });
         }
     }
+}
+
+async fn prepare_stop(arguments: BrokerArguments, ready: watch::Sender<bool>) {
+    let mut stopping = arguments.stopping.subscribe();
+    while !*stopping.borrow_and_update() {
+        if stopping.changed().await.is_err() {
+            return;
+        }
+    }
+    transfer::prepare_stop(&arguments).await;
+    ready.send_replace(true);
+    // Dropping the sender would end the session.
+    std::future::pending::<()>().await;
 }
 
 fn offline_dirs(logs: &LogManager) -> Vec<Uuid> {

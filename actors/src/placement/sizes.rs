@@ -24,17 +24,21 @@ impl Totals {
         totals
     }
 
-    fn add(&mut self, node: NodeId, bytes: u64) {
+    pub(super) fn add(&mut self, node: NodeId, bytes: u64) {
         let (sum, count) = self.0.entry(node).or_default();
         *sum = sum.saturating_add(bytes);
         *count += 1;
     }
 
     pub(super) fn shift(&mut self, from: NodeId, to: NodeId, bytes: u64) {
-        let (sum, count) = self.0.entry(from).or_default();
+        self.remove(from, bytes);
+        self.add(to, bytes);
+    }
+
+    pub(super) fn remove(&mut self, node: NodeId, bytes: u64) {
+        let (sum, count) = self.0.entry(node).or_default();
         *sum = sum.saturating_sub(bytes);
         *count -= 1;
-        self.add(to, bytes);
     }
 
     fn bytes(&self, node: NodeId) -> u64 {

@@ -1,7 +1,7 @@
 //! The room that nodes have for more replicas.
 //!
-//! A broker chooses the directory of a new replica itself, so a copy must fit on each of its disks. The space of a
-//! replica that leaves is not reused, so the moves of a plan fit in any order.
+//! A broker chooses the directory of a new replica itself, so a copy must fit on each of its disks that is not almost
+//! full. The space of a replica that leaves is not reused, so the moves of a plan fit in any order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +59,11 @@ impl Disk {
         (used * 100).checked_div(self.total_bytes.into()).unwrap_or(0) as u64
     }
 
+    /// Whether health reports the disk, and its broker prefers any other for a new replica.
+    pub(crate) fn is_almost_full(&self) -> bool {
+        self.free_bytes < self.total_bytes / 20
+    }
+
     pub(crate) fn size_of(&self, partition: &TopicPartition) -> Option<u64> {
         self.replicas.get(partition).copied()
     }
@@ -101,7 +106,7 @@ fn file_systems(directories: Vec<Disk>) -> Vec<Disk> {
 #[derive(Debug, Clone)]
 pub struct Space {
     disks: BTreeMap<NodeId, Vec<Disk>>,
-    max_percent: i64,
+    pub(crate) max_percent: i64,
     /// Bytes that are planned or being copied.
     incoming: BTreeMap<NodeId, i128>,
     /// The number of a node's replicas and their limit, where it has one.
@@ -170,10 +175,13 @@ impl Space {
         -disk.room(level, self.max_percent)
     }
 
-    /// Whether a node's disks stay below a level with `bytes` and all that is on its way.
+    /// Whether the disks that a node may choose stay below a level with `bytes` and all that is on its way.
     pub(crate) fn stays_below(&self, node: NodeId, bytes: u64, level: Level) -> bool {
         let added = self.incoming.get(&node).copied().unwrap_or(0) + i128::from(bytes);
-        self.disks(node).iter().all(|disk| self.excess(disk, level) + added <= 0)
+        let disks = self.disks(node);
+        let has_no_choice = disks.iter().all(Disk::is_almost_full);
+        let mut candidates = disks.iter().filter(|disk| has_no_choice || !disk.is_almost_full());
+        candidates.all(|disk| self.excess(disk, level) + added <= 0)
     }
 
     /// Whether a node can take another replica.

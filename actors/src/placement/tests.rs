@@ -121,7 +121,7 @@ fn an_excluded_node_keeps_its_replicas_and_leaderships() {
 fn a_drained_node_is_the_last_choice_after_those_that_are_in_sync() {
     let mut partitions = topic("t", [vec![1, 2, 3], vec![2, 1, 3], vec![2, 1], vec![1]]);
     let isrs: [&[NodeId]; 4] = [&[1, 3], &[2, 1, 3], &[1], &[1]];
-    drain(&mut partitions, 1, |one| {
+    drain(&mut partitions, &[1], |one| {
         let isr = isrs[one.partition as usize];
         (Some(isr[0]), isr)
     });
@@ -131,12 +131,12 @@ fn a_drained_node_is_the_last_choice_after_those_that_are_in_sync() {
 #[test]
 fn undraining_restores_the_share_of_each_topic_and_leaves_another_drain_alone() {
     let mut partitions = [round_robin("a", 30), round_robin("b", 6)].concat();
-    drain(&mut partitions, 3, |_| (None, &[1, 2, 3]));
+    drain(&mut partitions, &[3], |_| (None, &[1, 2, 3]));
     undrain(&mut partitions, 3);
     assert_eq!(leader_counts(&partitions[..30], 3), [10; 3]);
     assert_eq!(leader_counts(&partitions[30..], 3), [2; 3]);
-    drain(&mut partitions, 3, |_| (None, &[1, 2, 3]));
-    drain(&mut partitions, 2, |_| (None, &[1]));
+    drain(&mut partitions, &[3], |_| (None, &[1, 2, 3]));
+    drain(&mut partitions, &[2], |_| (None, &[1]));
     undrain(&mut partitions, 3);
     assert_eq!(leader_counts(&partitions, 3), [18, 0, 18]);
 }
@@ -146,7 +146,7 @@ fn undraining_takes_no_more_from_a_node_than_the_drain_gave_it() {
     let mut partitions = [round_robin("a", 48), round_robin("b", 12)].concat();
     rebalance(&mut partitions, &no_racks(4));
     for node in 1..=4 {
-        drain(&mut partitions, node, |_| (None, &[1, 2, 3, 4]));
+        drain(&mut partitions, &[node], |_| (None, &[1, 2, 3, 4]));
         undrain(&mut partitions, node);
         assert_eq!(leader_counts(&partitions, 4), [15; 4]);
     }
@@ -213,6 +213,16 @@ fn a_large_disk_that_other_files_fill_still_takes_a_few_replicas() {
 }
 
 #[test]
+fn a_node_with_a_full_and_an_empty_disk_takes_what_fits_on_the_empty_one() {
+    let disk = |free_mib: u64| Disk::new(100 << 20, free_mib << 20, BTreeMap::new());
+    let space = Space::new([(1, vec![disk(0), disk(100)])].into(), 80);
+    assert!(space.fits(1, 90 << 20, Level::Emergency));
+    assert!(!space.fits(1, 91 << 20, Level::Emergency));
+    let space = Space::new([(1, vec![disk(50), disk(100)])].into(), 80);
+    assert!(!space.fits(1, 60 << 20, Level::Emergency), "the broker may choose either disk");
+}
+
+#[test]
 fn directories_on_one_file_system_are_relieved_once_and_equal_disks_each() {
     let moved = |total_mib: u64| {
         let mut partitions = topic("t", vec![vec![1]; 324]);
@@ -238,7 +248,7 @@ fn no_plan_gives_an_unfit_node_a_replica_or_a_leadership() {
     rebalance(&mut partitions, &no_racks(4));
     undrain(&mut partitions, 2);
     assert_eq!(leader_counts(&partitions, 4), [3, 0, 3, 0]);
-    drain(&mut partitions, 1, |_| (None, &[1, 2, 3]));
+    drain(&mut partitions, &[1], |_| (None, &[1, 2, 3]));
     assert_eq!(leader_counts(&partitions, 4), [0, 0, 6, 0]);
     assert_eq!(decommission(&mut partitions, 1, &mut nodes(&no_racks(4))).len(), 6);
     assert_eq!(replica_counts(&partitions, 4), [6, 6, 6, 0]);

@@ -21,6 +21,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 
 use super::attempts::{Attempts, DEAD_LETTERS, STORING};
+use super::dead_letters::DeadLetterError;
 use super::load::{LEASE, has_other_brokers, load};
 use super::member::{ShareView, UNLOADED, not_leader};
 use super::registry::Registration;
@@ -61,7 +62,7 @@ pub(super) enum Message {
     /// A write or verification has ended. On success, the stored state includes these dead letters.
     Stored(Result<Vec<DeadLetter>, ErrorCode>),
     /// An attempt to write dead letters has ended. On success, these were written.
-    Archived(Result<Vec<DeadLetter>, String>),
+    Archived(Result<Vec<DeadLetter>, DeadLetterError>),
 }
 
 impl ractor::Message for Message {}
@@ -436,10 +437,12 @@ impl State {
         });
     }
 
-    fn archive(&mut self, result: Result<Vec<DeadLetter>, String>) {
+    fn archive(&mut self, result: Result<Vec<DeadLetter>, DeadLetterError>) {
         match &result {
             Ok(_) => self.archiving.succeed(),
-            Err(error) => self.archiving.fail(&self.registration, &DEAD_LETTERS, error),
+            Err(error) => {
+                self.archiving.fail(&self.registration, &DEAD_LETTERS, &error.to_string())
+            }
         }
         let view = &self.registration.view;
         match (result, &mut self.deliveries) {
@@ -449,7 +452,7 @@ impl State {
                 group = &*view.key.group,
                 topic = &*view.log.topic,
                 partition = view.log.partition,
-                error,
+                %error,
                 "failed to write a share group's dead letters; they count as lag until a retry succeeds"
             ),
             _ => {}

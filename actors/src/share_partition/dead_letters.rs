@@ -22,9 +22,12 @@ use crate::settings::validation_rules;
 use crate::share_partition::ShareContext;
 
 mod batch;
+mod error;
 mod transfer;
 
 use batch::LetterBatch;
+pub(super) use error::DeadLetterError;
+use error::SendError;
 use transfer::Transfer;
 
 /// The most batches of dead letters that a node holds in memory.
@@ -81,7 +84,7 @@ impl DeadLetterWriter {
         view: &ShareView,
         config: &GroupConfig,
         letters: &[DeadLetter],
-    ) -> Result<usize, String> {
+    ) -> Result<usize, DeadLetterError> {
         let Some(name) = &config.dead_letter_topic else {
             // The group no longer wants dead letters.
             return Ok(letters.len());
@@ -91,18 +94,18 @@ impl DeadLetterWriter {
         let append =
             Box::pin(self.append(view, &topic, config.dead_letter_copy_record, letters.to_vec()));
         let appended = timeout(&*self.node.clock, ATTEMPT_TIMEOUT, append).await;
-        let count = appended
-            .unwrap_or_else(|elapsed| Err(elapsed.to_string()))
-            .map_err(|error| format!("Cannot append to the dead letter topic {name}: {error}"))?;
+        let count = appended.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|cause| {
+            DeadLetterError::Append { topic: topic.name.to_string(), cause: Box::new(cause) }
+        })?;
         self.written.fetch_add(count as i64, Ordering::Relaxed);
         Ok(count)
     }
 
-    async fn topic(&self, name: &str) -> Result<Arc<TopicImage>, String> {
+    async fn topic(&self, name: &str) -> Result<Arc<TopicImage>, DeadLetterError> {
         let node = &self.node;
         // In this order, a topic that is created meanwhile is not used unchecked.
         let topic = node.image.get().topic(name).cloned();
-        check_dead_letter_topic(node, name)?;
+        check_dead_letter_topic(node, name).map_err(DeadLetterError::Forbidden)?;
         if let Some(topic) = topic {
             return Ok(topic);
         }
@@ -119,8 +122,8 @@ impl DeadLetterWriter {
                 Err(refusal) => refusal.message,
             };
         }
-        let cause = cause.as_deref().unwrap_or("Create it.");
-        Err(format!("The dead letter topic {name} does not exist. {cause}"))
+        let advice = cause.as_deref().unwrap_or("Create it.").to_owned();
+        Err(DeadLetterError::NoTopic { topic: name.to_owned(), advice })
     }
 
     async fn append(
@@ -129,7 +132,7 @@ impl DeadLetterWriter {
         topic: &TopicImage,
         copies: bool,
         mut letters: Vec<DeadLetter>,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, SendError> {
         let (node, log) = (&self.node, &view.log);
         let log_start = log.log_start_offset();
         let mut source = LogRead::default();
@@ -151,19 +154,18 @@ impl DeadLetterWriter {
         );
         let (batch, count) = {
             let _permit = self.building.acquire().await;
-            let built = node.blocking.run(move || batch.build(&letters, source.records)).await;
-            built.map_err(|error| error.to_string())?
+            node.blocking.run(move || batch.build(&letters, source.records)).await?
         };
         self.transfer.append(topic, log.partition % topic.partition_count().max(1), batch).await?;
         Ok(count)
     }
 
     /// Reads at least one batch, unless compaction has removed all records from `offset` on.
-    async fn read(&self, log: &Arc<PartitionView>, offset: Offset) -> Result<LogRead, String> {
+    async fn read(&self, log: &Arc<PartitionView>, offset: Offset) -> Result<LogRead, SendError> {
         if let Some(remote) = &self.node.tiering
             && offset < log.reader.view().local_start()
         {
-            return remote.read(log, offset, READ_BYTES).await.map_err(|error| error.to_string());
+            return remote.read(log, offset, READ_BYTES).await.map_err(SendError::Remote);
         }
         // A delivered record is committed, even if a new leader's high watermark is still below it.
         let read = log.reader.read_aside(
@@ -172,6 +174,6 @@ impl DeadLetterWriter {
             log.log_end_offset(),
             true,
         );
-        read.await.map_err(|error| error.to_string())
+        read.await.map_err(SendError::Log)
     }
 }

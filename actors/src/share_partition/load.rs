@@ -12,6 +12,7 @@ use odeon_model::{ErrorCode, Offset};
 use super::member::ShareView;
 use super::registry::SharePartitions;
 use super::state::Deliveries;
+use crate::controller::{EPOCH_GAP, recovery_times};
 use crate::group::share::StateVersion;
 use crate::partition::PartitionView;
 use crate::share_partition::ShareContext;
@@ -33,7 +34,8 @@ pub(super) async fn load(
 ) -> Result<(StateVersion, Deliveries), ErrorCode> {
     let (key, log) = (&view.key, &view.log);
     let (group, topic, partition) = (&*key.group, &*log.topic, log.partition);
-    let (mut version, stored) = shares.store.load(key, log.leader_epoch).await?;
+    let ends = recovered_ends(&shares.node.image.get(), log);
+    let (mut version, stored) = shares.store.load(key, log.leader_epoch, ends).await?;
     let start = match stored.start_offset {
         Some(start) => start,
         None => first_offset(&shares.node, log, config.share_auto_offset_reset).await.map_err(
@@ -67,6 +69,17 @@ pub(super) async fn load(
         shares.node.clock.sleep(LEASE).await;
     }
     Ok((version, deliveries))
+}
+
+/// Returns where the new records begin after each recovery of the cluster, oldest first.
+fn recovered_ends(image: &MetadataImage, log: &PartitionView) -> Vec<Offset> {
+    // After a recovery by an older release, the coordinator may still run that release.
+    if recovery_times(image).is_empty() {
+        return Vec::new();
+    }
+    let log_end = log.log_end_offset();
+    let end_of = |epoch| log.reader.end_offset_for_epoch(epoch).map_or(log_end, |(_, end)| end);
+    (1..=log.leader_epoch / EPOCH_GAP).map(|count| end_of(count * EPOCH_GAP - 1)).collect()
 }
 
 async fn first_offset(

@@ -12,7 +12,8 @@ use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
 use super::branches::BRANCHES;
 use super::manifest::MANIFEST_BYTES_MAX;
 use super::{
-    Manifest, RemoteSegment, SegmentMeta, SharedStore, StoreError, TieringError, envelope,
+    FormatError, Manifest, RemoteSegment, SegmentMeta, SharedStore, StoreError, TieringError,
+    envelope,
 };
 
 /// The number of manifests that are kept.
@@ -81,7 +82,7 @@ impl RemotePartition {
         match Manifest::decode(&bytes) {
             Ok(manifest) if manifest.number == number => Ok(manifest),
             Ok(_) => Err(TieringError::corrupt(&key, "it is a copy of another manifest")),
-            Err(reason) if envelope::is_newer(&bytes) => {
+            Err(reason @ FormatError::Version(version)) if version > envelope::VERSION => {
                 Err(TieringError::Other(format!("cannot read {key}: {reason}")))
             }
             Err(reason) => Err(TieringError::corrupt(&key, reason)),
@@ -106,11 +107,12 @@ impl RemotePartition {
         let previous = manifest.number;
         manifest.number += 1;
         let (key, bytes) = (self.manifest_key(manifest.number), manifest.encode());
-        let invalid =
-            |reason: &str| TieringError::Other(format!("cannot write manifest {key}: {reason}"));
+        let invalid = |reason: FormatError| {
+            TieringError::Other(format!("cannot write manifest {key}: {reason}"))
+        };
         manifest.validate().map_err(invalid)?;
         if bytes.len() as u64 > MANIFEST_BYTES_MAX {
-            return Err(invalid("its list of segments exceeds 32 MiB"));
+            return Err(invalid(FormatError::Invalid("its list of segments exceeds 32 MiB")));
         }
         match self.store.create(&key, bytes).await {
             Err(StoreError::AlreadyExists(_)) => return Err(TieringError::Conflict(key)),

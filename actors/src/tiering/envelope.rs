@@ -12,6 +12,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use twox_hash::XxHash3_64;
 
+use super::FormatError;
+
 /// The version of all formats in the store.
 pub(super) const VERSION: u8 = 1;
 
@@ -28,29 +30,23 @@ pub(super) fn encode(magic: &[u8; 4], body: &impl Serialize) -> Bytes {
     bytes.into()
 }
 
-pub(super) fn decode<T: DeserializeOwned>(magic: &[u8; 4], bytes: &[u8]) -> Result<T, String> {
-    let (framed, sum) = bytes.split_last_chunk::<8>().ok_or("it is truncated")?;
+pub(super) fn decode<T: DeserializeOwned>(magic: &[u8; 4], bytes: &[u8]) -> Result<T, FormatError> {
+    let (framed, sum) = bytes.split_last_chunk::<8>().ok_or(FormatError::Truncated)?;
     if checksum(framed) != u64::from_be_bytes(*sum) {
-        return Err("its checksum does not match".to_owned());
+        return Err(FormatError::Checksum);
     }
     let Some([version, body @ ..]) = framed.strip_prefix(magic.as_slice()) else {
-        return Err("it is another kind of object".to_owned());
+        return Err(FormatError::OtherKind);
     };
     check_version(*version)?;
     let mut decoder = rmp_serde::Deserializer::from_read_ref(body);
     decoder.set_max_depth(8);
-    T::deserialize(&mut decoder).map_err(|error| error.to_string())
+    T::deserialize(&mut decoder).map_err(|error| FormatError::Malformed(error.to_string()))
 }
 
-/// Returns whether the bytes are intact, but of a later release.
-pub(super) fn is_newer(bytes: &[u8]) -> bool {
-    let is_intact = |(framed, sum): (&[u8], &[u8; 8])| checksum(framed) == u64::from_be_bytes(*sum);
-    bytes.split_last_chunk().is_some_and(is_intact) && bytes[4] > VERSION
-}
-
-pub(super) fn check_version(version: u8) -> Result<(), String> {
+pub(super) fn check_version(version: u8) -> Result<(), FormatError> {
     match version {
         VERSION => Ok(()),
-        _ => Err(format!("it has format version {version}, but this release reads only {VERSION}")),
+        _ => Err(FormatError::Version(version)),
     }
 }

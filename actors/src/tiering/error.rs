@@ -4,6 +4,30 @@ use odeon_log::LogError;
 use odeon_model::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use super::StoreError;
+use super::envelope::VERSION;
+
+/// Why the bytes of an object cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum FormatError {
+    /// The object is shorter than its frame.
+    #[error("it is truncated")]
+    Truncated,
+    /// The bytes have changed since they were written.
+    #[error("its checksum does not match")]
+    Checksum,
+    /// The object has the magic bytes of another format.
+    #[error("it is another kind of object")]
+    OtherKind,
+    /// The object has this unknown format version.
+    #[error("it has format version {0}, but this release reads only {known}", known = VERSION)]
+    Version(u8),
+    /// The parser has rejected the body, with this message.
+    #[error("{0}")]
+    Malformed(String),
+    /// The fields break this rule of the format.
+    #[error("{0}")]
+    Invalid(&'static str),
+}
 
 /// Why an operation on remote data failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,7 +73,8 @@ pub enum TieringError {
     /// The log contains this offset, but neither the local disk nor the manifest has it.
     #[error(
         "offset {0} is neither on the local disk nor in the remote manifest; check the bucket and the key prefix, \
-         or give up the records before the local start with `odeon topic delete-records`"
+         and let a replica that has the right store lead, with `odeon partition elect`; only if no store has them, \
+         give up the records before the local start with `odeon topic delete-records`"
     )]
     Missing(Offset),
     /// The partition's leader on this node has stopped.

@@ -9,7 +9,7 @@ use odeon_model::{ErrorCode, Offset, Uuid};
 use super::TieringError;
 use super::archiver::Context;
 use super::plan::{self, LocalLog};
-use crate::controller::writer_of;
+use crate::controller::{is_in_recovery_grace, writer_of};
 use crate::partition::Route;
 
 /// How long expiry waits for the followers. One that becomes the leader takes the log start from the manifest.
@@ -56,6 +56,9 @@ impl Expiry {
         if writer_of(&node.image.get(), self.owner).is_none() {
             // A restored backup expires nothing before its take-over, unless its own records fill the disk.
             Arc::make_mut(&mut manifest).segments.clear();
+            log.retention_ms = None;
+        }
+        if is_in_recovery_grace(&node.image.get(), now_ms) {
             log.retention_ms = None;
         }
         let first_check = storage.0.started_at + node.duration(CHECK_INTERVAL);

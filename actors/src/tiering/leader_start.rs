@@ -94,6 +94,7 @@ impl RemoteStorage {
             reader.partition().partition,
         );
         let mut manifest = remote.load_or_rebuild().await?;
+        let stored = manifest.log_start..manifest.next_offset();
         let access = leader.access(&manifest);
         match access {
             // An empty log would reuse all offsets.
@@ -121,6 +122,11 @@ impl RemoteStorage {
             self.checked()?;
             manifest.check_writer(writer, leader.leader_epoch)?;
             (manifest.owner, manifest.leader_epoch) = (writer, leader.leader_epoch);
+            assert_eq!(
+                manifest.log_start..manifest.next_offset(),
+                stored,
+                "a starting leader would change the offsets in its manifest"
+            );
             manifest = remote.commit(manifest).await?;
             if manifest.number == 1 {
                 let partition = reader.partition();

@@ -7,7 +7,7 @@ use odeon_log::EpochEntry;
 use odeon_model::{LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 
-use super::{TieringError, envelope};
+use super::{FormatError, TieringError, envelope};
 
 const MAGIC: &[u8; 4] = b"ODMF";
 /// The `leader_epoch` that lets the next leader replace the segments that its log does not have.
@@ -137,27 +137,27 @@ impl Manifest {
     ///
     /// # Errors
     /// Returns what is wrong with the bytes.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let manifest: Self = envelope::decode(MAGIC, bytes)?;
         manifest.validate()?;
         Ok(manifest)
     }
 
-    pub(super) fn validate(&self) -> Result<(), &'static str> {
+    pub(super) fn validate(&self) -> Result<(), FormatError> {
         let is_valid = |one: &RemoteSegment| {
             (0..one.end_offset).contains(&one.base_offset)
                 && (1..=META_BYTES_MAX).contains(&one.meta_bytes)
         };
         if self.log_start < 0 || self.number == u64::MAX || !self.segments.iter().all(is_valid) {
-            return Err("an offset or a size is out of range");
+            return Err(FormatError::Invalid("an offset or a size is out of range"));
         }
         let starts_late =
             self.segments.first().is_some_and(|first| first.base_offset > self.log_start);
         if starts_late || !self.segments.is_sorted_by(|a, b| a.end_offset == b.base_offset) {
-            return Err("its segments have a gap or overlap");
+            return Err(FormatError::Invalid("its segments have a gap or overlap"));
         }
         if !self.epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1) {
-            return Err("its leader epochs do not ascend");
+            return Err(FormatError::Invalid("its leader epochs do not ascend"));
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use odeon_model::TopicId;
 use serde::{Deserialize, Serialize};
 
-use super::envelope;
+use super::{FormatError, envelope};
 
 const MAGIC: &[u8; 4] = b"ODHB";
 /// The number of heartbeats that a broker must miss before it counts as stopped.
@@ -34,7 +34,7 @@ impl Heartbeat {
         envelope::encode(MAGIC, self)
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         envelope::decode(MAGIC, bytes)
     }
 }

@@ -84,3 +84,24 @@ pub(super) fn uploads(log: &LocalLog, from: Offset, now_ms: i64) -> &[ClosedSegm
     });
     &pending[..due.count()]
 }
+
+/// Asserts that `next` may replace `current`. Its commit lets the sweep delete the objects that it no longer lists, and
+/// local retention the segments that it adds.
+pub(super) fn assert_successor(current: &Manifest, next: &Manifest, log: &LocalLog) {
+    let start = next.log_start;
+    assert!(
+        (current.log_start..=current.log_start.max(log.log_start)).contains(&start),
+        "a manifest would move the log start from {} to {start}, but the log starts at {}",
+        current.log_start,
+        log.log_start
+    );
+    assert!(
+        next.segments.starts_with(current.segments_from(start)),
+        "a manifest would drop a segment after the log start {start}"
+    );
+    assert!(
+        next.next_offset() <= current.next_offset().max(start).max(log.last_stable_offset),
+        "a manifest would add records after the last stable offset {}",
+        log.last_stable_offset
+    );
+}

@@ -12,7 +12,7 @@ use odeon_records::HEADER_BYTES;
 use serde::{Deserialize, Serialize};
 
 use super::repair::UNKNOWN_MS;
-use super::{RemoteSegment, envelope};
+use super::{FormatError, RemoteSegment, envelope};
 
 const MAGIC: &[u8; 4] = b"ODSM";
 
@@ -90,13 +90,13 @@ impl SegmentMeta {
     ///
     /// # Errors
     /// Returns what is wrong with the bytes.
-    pub fn decode(bytes: &[u8], segment: &RemoteSegment) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8], segment: &RemoteSegment) -> Result<Self, FormatError> {
         let meta: Self = envelope::decode(MAGIC, bytes)?;
         let (mut offset, mut position) = (segment.base_offset, 0);
         for block in &meta.blocks {
             let is_short = (block.size_bytes as usize) < HEADER_BYTES;
             if is_short || block.end_offset <= offset || u64::from(block.position) != position {
-                return Err("its blocks are not consecutive".to_owned());
+                return Err(FormatError::Invalid("its blocks are not consecutive"));
             }
             offset = block.end_offset;
             position += u64::from(block.size_bytes);
@@ -105,10 +105,10 @@ impl SegmentMeta {
             || offset > segment.end_offset
             || position != u64::from(segment.size_bytes)
         {
-            return Err("it describes another segment".to_owned());
+            return Err(FormatError::Invalid("it describes another segment"));
         }
         if !meta.aborted.is_sorted_by_key(|txn| txn.2) {
-            return Err("its aborted transactions are out of order".to_owned());
+            return Err(FormatError::Invalid("its aborted transactions are out of order"));
         }
         Ok(meta)
     }

@@ -10,7 +10,7 @@ use odeon_model::TopicId;
 use odeon_model::config::{ConfigSource, REMOTE_OWNER};
 use serde::{Deserialize, Serialize};
 
-use super::{Store, StoreError, TieringError, envelope};
+use super::{FormatError, Store, StoreError, TieringError, envelope};
 use crate::tiering::TieringContext;
 
 const BYTES_MAX: u64 = 1 << 20;
@@ -90,14 +90,15 @@ impl TopicFile {
     ///
     /// # Errors
     /// Returns what is wrong with the bytes.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let stored: Stored = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let stored: Stored = serde_json::from_slice(bytes)
+            .map_err(|error| FormatError::Malformed(error.to_string()))?;
         envelope::check_version(stored.version)?;
         if stored.checksum != stored.topic.checksum() {
-            return Err("its checksum does not match".to_owned());
+            return Err(FormatError::Checksum);
         }
         if stored.topic.partitions < 1 {
-            return Err("the topic has no partitions".to_owned());
+            return Err(FormatError::Invalid("the topic has no partitions"));
         }
         Ok(stored.topic)
     }

@@ -181,6 +181,7 @@ impl Worker {
             self.sweep(&current).await?;
             return uploaded.map(|()| false);
         }
+        plan::assert_successor(&current, &next, &log);
         let committed = self.commit(next).await?;
         // The commit has shown that this cluster still owns the topic.
         if let Some(file) = topic_file {
@@ -236,6 +237,10 @@ impl Worker {
         if !is_current(view, self.owner) {
             return Err(TieringError::NotLeader);
         }
+        assert_eq!(
+            next.leader_epoch, view.leader_epoch,
+            "a manifest must have its writer's epoch, which fences earlier leaders"
+        );
         let committed = self.remote.commit(next).await?;
         tracing::debug!(
             partition = %view.reader.partition(),

@@ -12,7 +12,7 @@ use super::{ClusterArgs, Failure, output};
 
 const AFTER_HELP: &str = "\
 A new cluster is in repair mode. In one that was created before 0.1.3, the Balancer is off by default.
-  odeon cluster config set odeon.balancer.mode=off       # move nothing
+  odeon cluster config set odeon.balancer.mode=off       # move only what commands request
   odeon cluster config set odeon.balancer.mode=repair    # replace a lost node or disk
   odeon cluster config set odeon.balancer.mode=balance   # also fill new nodes and relieve disks";
 
@@ -72,10 +72,14 @@ pub(super) async fn include(admin: &Admin, nodes: impl IntoIterator<Item = NodeI
 pub(super) async fn decommission(admin: &Admin, node: NodeId) {
     let consequence = format!("new partitions may still be placed on node {node}");
     if append(admin, DECOMMISSIONED_NODES, node, &consequence).await {
-        output::note(&format!(
-            "Node {node} gets no new replicas from now on. `odeon node undrain {node}` undoes that."
-        ));
+        note_decommission(node);
     }
+}
+
+pub(super) fn note_decommission(node: NodeId) {
+    output::note(&format!(
+        "Node {node} gets no new replicas from now on. `odeon node undrain {node}` undoes that."
+    ));
 }
 
 /// Undoes [`decommission`] and [`exclude`].

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use odeon_actors::balancer::Report;
+use odeon_actors::restrictions::Restrictions;
 use odeon_client::{Admin, ClientError, QuorumReplica, QuorumState, RegisteredBroker, Topic};
 use odeon_kernel::{Clock, SystemClock, TaskGuard};
 use odeon_model::{NodeId, is_user_topic};
 use serde_json::{Value, json};
 
-use super::reassignment::INTERRUPTED;
+use super::reassignment::{INTERRUPTED, goals};
 use super::{ClusterArgs, Failure, balancer, interruptible, interruptible_with, output};
 
 mod config;
@@ -27,6 +29,8 @@ pub(super) enum ClusterCommand {
     Health(health::HealthArgs),
     /// Spread replicas and leaders evenly over the nodes, for example after adding one.
     Rebalance(rebalance::RebalanceArgs),
+    /// List or cancel the drains, decommissions, rebalances and changes of replication factors in progress.
+    Goals(goals::GoalsArgs),
     /// Show what the Balancer is moving and why, and what it cannot fix.
     Balancer(balancer::BalancerArgs),
     /// Show and change the settings of running nodes.
@@ -56,6 +60,7 @@ pub(super) async fn run(command: ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Rebalance(args) => {
             interruptible_with(INTERRUPTED, rebalance::run(args)).await
         }
+        ClusterCommand::Goals(args) => interruptible(goals::run(args)).await,
         ClusterCommand::Balancer(args) => interruptible(balancer::show(args)).await,
         ClusterCommand::Config(command) => interruptible(config::run(command)).await,
         ClusterCommand::LogLevel(args) => interruptible(config::log_level(args)).await,
@@ -91,6 +96,8 @@ pub(super) struct Status {
     topics: Vec<Arc<Topic>>,
     /// The number of actor restarts on each node that responded.
     restarts: BTreeMap<NodeId, u64>,
+    /// `None` if no broker has reported them.
+    restrictions: Option<Restrictions>,
     now_ms: i64,
 }
 
@@ -133,7 +140,9 @@ impl Status {
     pub(super) async fn ask(admin: &Admin) -> Result<Self, ClientError> {
         let cluster = admin.cluster().await?;
         let brokers = admin.brokers().await?;
+        let report = Box::pin(admin.balancer_as::<Report>(RESTARTS_LIMIT * 2)).await;
         Ok(Self {
+            restrictions: report.ok().flatten().map(|report| report.restrictions),
             cluster_id: cluster.id.clone().unwrap_or_default(),
             restarts: restarts(admin, &brokers).await,
             brokers,
@@ -212,6 +221,15 @@ impl Status {
         }
     }
 
+    /// Whether a node is in service, if that is known.
+    fn service(&self, node: NodeId) -> Option<&'static str> {
+        Some(match self.restrictions.as_ref()? {
+            all if all.decommissioned.contains(&node) => "decommissioned",
+            all if all.drained.contains(&node) => "drained",
+            _ => "active",
+        })
+    }
+
     /// Entries of the metadata log that a node lacks, as far as its leader knows.
     fn lag(&self, node: NodeId) -> Option<i64> {
         let quorum = &self.quorum;
@@ -259,7 +277,10 @@ impl Status {
             let address = self.broker(*node).map(|one| one.broker.address.to_string());
             vec![
                 node.to_string(),
-                self.state(*node).to_owned(),
+                match self.service(*node) {
+                    None | Some("active") => self.state(*node).to_owned(),
+                    Some(service) => format!("{}, {service}", self.state(*node)),
+                },
                 address.unwrap_or_else(dash),
                 self.roles(*node).join(", "),
                 count.leads.to_string(),
@@ -292,6 +313,7 @@ impl Status {
             json!({
                 "node": node,
                 "state": self.state(node),
+                "service": self.service(node),
                 "address": broker.map(|one| one.broker.address.to_string()),
                 "rack": broker.and_then(|one| one.broker.rack.clone()),
                 "roles": self.roles(node),

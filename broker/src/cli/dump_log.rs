@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clap::Args;
 use odeon_actors::{group, transaction};
 use odeon_kernel::{RealDisk, SharedDisk};
-use odeon_log::{Dumped, dump};
+use odeon_log::{Dumped, JournalView, LogError, dump};
 use odeon_records::{BatchHeader, ControlRecord, Limits, RecordView, records};
 use serde_json::json;
 
@@ -33,8 +33,8 @@ Reads segments (.log), indexes, producer snapshots, leader-epoch-checkpoint, par
 the checkpoints of a log directory. It changes nothing, so the node can be running. Exit code 1
 means that a fault was found.
 
-The newest records of a running or killed node may be only in its journal, which is not read. They
-are in the segments after a restart or a clean stop.";
+Segments include the newest records of a running or killed node, which may be only in the journal
+of their log directory.";
 
 #[derive(Debug, Args)]
 #[command(after_help = DUMP_HELP)]
@@ -69,8 +69,12 @@ pub(super) fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         faults: 0,
         failed: None,
     };
+    let mut journal = None;
     for path in &args.files {
-        let (disk, path) = piped::load(path)?.unwrap_or_else(|| (disk.clone(), path.clone()));
+        let (disk, path) = match piped::load(path)? {
+            Some(copy) => copy,
+            None => (with_journal(&disk, path, &mut journal, &mut printer)?, path.clone()),
+        };
         // Both callbacks print.
         let shared = std::cell::RefCell::new(&mut printer);
         let read = dump(&disk, &path, &mut |file| shared.borrow_mut().begin(file), &mut |dumped| {
@@ -94,6 +98,42 @@ pub(super) fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         output::count(faults, "fault"),
         output::count(files, "file")
     )))
+}
+
+/// Returns a disk on which the segments at `path` include their journal. `last` caches one log directory's journal.
+fn with_journal(
+    disk: &SharedDisk,
+    path: &Path,
+    last: &mut Option<(PathBuf, JournalView)>,
+    printer: &mut Printer<'_>,
+) -> Result<SharedDisk, Failure> {
+    let failed = |error: LogError| Failure::new(error.to_string());
+    let mut folder = std::path::absolute(path)?;
+    if !folder.is_dir() {
+        folder.pop();
+    }
+    let root = folder.parent().unwrap_or(&folder);
+    let journal = match last.take() {
+        Some((known, journal)) if known == root => journal,
+        _ => {
+            let mut journal = JournalView::read(disk, root);
+            if journal.as_ref().is_ok_and(JournalView::is_damaged) {
+                // A running node may have written during the read.
+                journal = JournalView::read(disk, root);
+            }
+            printer.file = root.display().to_string();
+            let journal = journal.unwrap_or_else(|error| {
+                printer.fault(&format!("only the segments are read, without the journal: {error}"));
+                JournalView::default()
+            });
+            if journal.is_damaged() {
+                printer.fault("the journal is damaged, so the newest records may be missing");
+            }
+            journal
+        }
+    };
+    let (_, journal) = last.insert((root.to_owned(), journal));
+    journal.overlay(disk, &folder).map_err(failed)
 }
 
 struct Printer<'a> {

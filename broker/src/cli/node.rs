@@ -1,27 +1,30 @@
 //! `odeon node`: lists, drains and decommissions nodes, and kills actors.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
-use odeon_actors::placement::{self, Placement, Shortage};
+use odeon_actors::placement::{self, DECOMMISSION_MAX_PERCENT, Placement, Shortage};
 use odeon_model::NodeId;
-use serde_json::json;
+use odeon_model::goal::{Goal, GoalRequest};
+use serde_json::{Value, json};
 
 use super::cluster::Status;
-use super::reassignment::{INTERRUPTED, Layout, Mover};
+use super::reassignment::{INTERRUPTED, Layout, Move, Mover, min_insync};
 use super::units::parse_bytes;
 use super::{ClusterArgs, Failure, balancer, interruptible, interruptible_with, output};
 
 mod kill;
 
-/// With this limit, a decommission fills disks up to 95 %, where the health check calls them almost full.
-const DECOMMISSION_MAX_PERCENT: i64 = 90;
+/// How long a drain may be blocked before its command fails. The Balancer reports once a second.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeCommand {
     /// List the nodes with their leader and replica counts.
     List(ListArgs),
-    /// Move all partition leadership off a node, so that stopping it does not disturb clients. The node remains
-    /// the least preferred replica of its partitions until `undrain`, and the Balancer leaves it alone even while
+    /// Move all partition leadership off a node, so that stopping it does not disturb clients. Until `undrain`,
+    /// the node leads only what no other can, and the Balancer leaves it alone even while
     /// it is down.
     Drain(MoveArgs),
     /// Undo a drain or a decommission: let a node get new replicas, and give it its fair share of partition
@@ -62,6 +65,9 @@ pub(super) struct MoveArgs {
 pub(super) struct DecommissionArgs {
     #[command(flatten)]
     common: MoveArgs,
+    /// Further nodes to decommission with it. With these, --json prints a list.
+    #[arg(value_name = "NODE")]
+    others: Vec<NodeId>,
     /// Limit the copying to this many bytes per second into and out of each node, such as 50MiB [default: no limit].
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     throttle: Option<u64>,
@@ -73,7 +79,7 @@ pub(super) async fn run(command: NodeCommand) -> Result<(), Failure> {
         NodeCommand::Drain(args) => interruptible(drain(args)).await,
         NodeCommand::Undrain(args) => interruptible(undrain(args)).await,
         NodeCommand::Decommission(args) => {
-            interruptible_with(INTERRUPTED, decommission(args.common, args.throttle)).await
+            interruptible_with(INTERRUPTED, decommission(args)).await
         }
         NodeCommand::RemoveVoter(args) => interruptible(remove_voter(args)).await,
         NodeCommand::KillActor(args) => interruptible(kill::run(args)).await,
@@ -91,7 +97,7 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
 impl MoveArgs {
     /// Connects, and returns the layout and whether the node is up.
     async fn prepare(&self) -> Result<(Mover, Layout, bool), Failure> {
-        let mover = Mover::new(self.cluster.connect().await?.admin(), &self.cluster);
+        let mover = Mover::connect(self.cluster.connect().await?.admin(), &self.cluster).await?;
         let layout = Layout::fetch(&mover.admin).await?;
         let is_live = layout.is_live(self.node).map_err(|failure| {
             failure.hint(
@@ -115,7 +121,7 @@ impl MoveArgs {
 
 async fn drain(args: MoveArgs) -> Result<(), Failure> {
     let ((mover, mut layout, _), node) = (args.prepare().await?, args.node);
-    if balancer::exclude(&mover.admin, node).await {
+    if !mover.has_goals && balancer::exclude(&mover.admin, node).await {
         layout = mover.layout_after_excluding(node).await?;
     }
     let state = |one: &Placement| {
@@ -123,14 +129,27 @@ async fn drain(args: MoveArgs) -> Result<(), Failure> {
         now.map_or((None, &[][..]), |now| (now.leader, &now.isr[..]))
     };
     let mut plan = layout.placements();
+    let shared = plan.iter().filter(|one| one.replicas.len() > 1 && state(one).1.contains(&node));
+    let remaining = shared.map(|one| (one.name(), state(one).1.len() - 1)).collect();
+    min_insync::warn(&mover.admin, &format!("stopping node {node} now"), remaining).await?;
     plan.retain(|one| {
         one.replicas.len() > 1 && (one.replicas[0] == node || state(one).0 == Some(node))
     });
-    placement::drain(&mut plan, node, state);
-    mover.reorder(layout.moves_to(&plan)).await?;
-    let can_move = plan.iter().filter(|one| state(one).1.contains(&one.replicas[0]));
-    mover.settle_leaders(&can_move.map(Placement::name).collect()).await?;
-    match args.report(&mover, plan.len(), "still_leads").await? {
+    let mut outcome = Ok(());
+    if mover.has_goals {
+        mover.goals(GoalRequest::Set(Goal::Drain(node), None)).await?;
+        outcome = Box::pin(mover.follow(&[Goal::Drain(node)], &[], DRAIN_TIMEOUT)).await;
+    } else {
+        let drained =
+            Vec::from_iter(layout.balancer.restrictions.drained.iter().copied().chain([node]));
+        placement::drain(&mut plan, &drained, state);
+        mover.reorder(layout.moves_to(&plan)).await?;
+        let can_move = plan.iter().filter(|one| state(one).1.contains(&one.replicas[0]));
+        mover.settle_leaders(&can_move.map(Placement::name).collect()).await?;
+    }
+    let leads = args.report(&mover, plan.len(), "still_leads").await?;
+    outcome.map_err(|failure| layout.with_restrictions(failure))?;
+    match leads {
         0 => Ok(()),
         left => Err(layout.with_restrictions(Failure::new(format!(
             "node {node} still leads {} with no other in-sync replica that can take over",
@@ -144,13 +163,20 @@ async fn undrain(args: MoveArgs) -> Result<(), Failure> {
     if !is_live {
         return Err(Failure::new(format!("node {node} is down")).hint("Start it first."));
     }
-    balancer::recommission(&mover.admin, node).await;
+    if mover.has_goals {
+        for goal in [Goal::Decommission(node), Goal::Drain(node)] {
+            mover.goals(GoalRequest::Cancel(goal)).await?;
+        }
+        layout = Layout::fetch(&mover.admin).await?;
+    } else {
+        balancer::recommission(&mover.admin, node).await;
+    }
     layout.balancer.restrictions.decommissioned.remove(&node);
     let mut plan = layout.placements();
     placement::undrain(&mut plan, node);
     plan.retain(|one| one.replicas.first() == Some(&node) && !one.unfit.contains(&node));
     let moves = layout.moves_to(&plan);
-    let moved = moves.iter().filter(|one| !one.is_started).count();
+    let moved = moves.iter().filter(|one| !one.is_started()).count();
     mover.reorder(moves).await?;
     mover.settle_leaders(&plan.iter().map(Placement::name).collect()).await?;
     args.report(&mover, moved, "leads").await.map(drop)
@@ -168,22 +194,31 @@ async fn remove_voter(args: MoveArgs) -> Result<(), Failure> {
     output::result(args.json, &json!({"node": node, "voters": voters}), &text)
 }
 
-/// Plans a place on another live node for each replica of the node.
+/// Plans a place on another live node for each replica of the nodes, and returns the moves that empty them.
 async fn replacement(
-    args: &MoveArgs,
+    leaving: &[NodeId],
     mover: &Mover,
     layout: &Layout,
-) -> Result<Vec<Placement>, Failure> {
-    let (node, limit) = (args.node, args.cluster.node_timeout());
-    let (mut plan, mut others) = (layout.placements(), layout.live());
+    limit: Duration,
+) -> Result<Vec<Move>, Failure> {
+    let mut plan = layout.placements();
+    let mut others = layout.live();
     let excluded = &layout.balancer.restrictions.drained;
-    others.retain(|id| *id != node && !excluded.contains(id));
+    others.retain(|id| !leaving.contains(id) && !excluded.contains(id));
     let nodes = layout.measure(&mover.admin, others, DECOMMISSION_MAX_PERCENT, &mut plan, limit);
     let mut nodes = nodes.await?;
-    let Some(&(index, shortage)) = placement::decommission(&mut plan, node, &mut nodes).first()
-    else {
+    let lack = leaving.iter().find_map(|&node| {
+        let left = placement::decommission(&mut plan, node, &mut nodes);
+        left.first().map(|&(index, shortage)| (node, index, shortage))
+    });
+    let Some((node, index, shortage)) = lack else {
         layout.warn_of_risks(&plan);
-        return Ok(plan);
+        // A copy from a replaced move is neither an original nor a target, but it may be the only complete one.
+        let mut moves = layout.moves_to(&plan);
+        moves.retain(|one| {
+            !one.is_started() || leaving.iter().any(|node| holds(layout, *node, one))
+        });
+        return Ok(moves);
     };
     let (name, count) = (plan[index].name(), plan[index].replicas.len());
     let mut failure = match shortage {
@@ -198,52 +233,88 @@ async fn replacement(
             .hint("Add a node or disk space, or delete data. A disk is filled to at most 95 %.")
         }
     };
-    for id in excluded.iter().filter(|id| **id != node) {
+    for id in excluded
+        .difference(&layout.balancer.restrictions.decommissioned)
+        .filter(|id| !leaving.contains(id))
+    {
         failure = failure
             .also_hint(&format!("Node {id} is drained or excluded; see `odeon node undrain`."));
     }
     Err(layout.with_restrictions(failure))
 }
 
-async fn decommission(args: MoveArgs, throttle: Option<u64>) -> Result<(), Failure> {
-    let (mover, mut layout, is_live) = args.prepare().await?;
-    let (admin, fenced) = (&mover.admin, !is_live);
-    let mut plan = replacement(&args, &mover, &layout).await?;
-    balancer::decommission(admin, args.node).await;
-    // A copy from a replaced move is neither an original nor a target, but it may be the only complete one.
-    let has_replica = |layout: &Layout, partition: &odeon_model::TopicPartition| {
-        let state = layout.state(partition);
-        state.is_some_and(|now| now.replicas.contains(&args.node))
-    };
-    let mut count = 0;
-    loop {
-        let mut moves = layout.moves_to(&plan);
-        moves.retain(|one| !one.is_started || has_replica(&layout, &one.partition));
-        count += moves.len();
-        mover.run(moves, throttle).await?;
-        // Partitions may have been created since the plan was made.
-        layout = Layout::fetch(admin).await?;
-        if layout
-            .placements()
-            .iter()
-            .all(|one| !has_replica(&layout, &one.name()) && !one.replicas.contains(&args.node))
-        {
-            break;
+fn holds(layout: &Layout, node: NodeId, one: &Move) -> bool {
+    layout.state(&one.partition).is_some_and(|now| now.replicas.contains(&node))
+}
+
+async fn decommission(args: DecommissionArgs) -> Result<(), Failure> {
+    let DecommissionArgs { common: args, others, throttle } = args;
+    let (mover, before, _) = args.prepare().await?;
+    let mut nodes = Vec::from_iter(others.iter().copied().chain([args.node]));
+    nodes.sort_unstable();
+    nodes.dedup();
+    for node in &others {
+        before.is_live(*node)?;
+    }
+    let limit = args.cluster.node_timeout();
+    let planned = replacement(&nodes, &mover, &before, limit).await?;
+    let goals = Vec::from_iter(nodes.iter().copied().map(Goal::Decommission));
+    for &node in &nodes {
+        if mover.has_goals {
+            mover.goals(GoalRequest::Set(Goal::Decommission(node), throttle)).await?;
+            balancer::note_decommission(node);
+        } else {
+            balancer::decommission(&mover.admin, node).await;
         }
-        plan = replacement(&args, &mover, &layout).await?;
     }
-    if fenced {
-        admin.unregister_broker(args.node).await?;
-        balancer::include(admin, [args.node]).await;
-    } else {
-        // A controller of 0.1.2 knows only this list. Until here, the Balancer must be able to repair the node.
-        balancer::exclude(admin, args.node).await;
+    let mut moves = planned.clone();
+    let after = loop {
+        if mover.has_goals {
+            Box::pin(mover.follow(&goals, &moves, args.cluster.timeout())).await?;
+        } else {
+            mover.run(moves, throttle).await?;
+        }
+        // Partitions may have been created or changed since the plan was made.
+        let layout = Layout::fetch(&mover.admin).await?;
+        if !nodes.iter().any(|node| layout.has_replicas(*node)) {
+            break layout;
+        }
+        if mover.has_goals
+            && !nodes.iter().all(|node| layout.balancer.restrictions.decommissioned.contains(node))
+        {
+            return Err(Failure::new("another command has returned the node to service"));
+        }
+        moves = replacement(&nodes, &mover, &layout, limit).await?;
+    };
+    let mut results: Vec<Value> = Vec::new();
+    for node in nodes {
+        let count = planned.iter().filter(|one| holds(&before, node, one)).count();
+        let fenced = !before.live().contains(&node) && !after.live().contains(&node);
+        if fenced {
+            mover.admin.unregister_broker(node).await?;
+            balancer::include(&mover.admin, [node]).await;
+        } else if !mover.has_goals {
+            // A controller of 0.1.2 knows only this list. Until here, the Balancer must be able to repair the node.
+            balancer::exclude(&mover.admin, node).await;
+        }
+        match args.json {
+            true => results.push(json!({"node": node, "moved": count, "forgotten": fenced})),
+            false => print_removal(&mover, node, count, fenced).await?,
+        }
     }
-    if args.json {
-        let result = json!({"node": args.node, "moved": count, "forgotten": fenced});
-        return output::json(&result);
+    match results.first() {
+        None => Ok(()),
+        Some(only) if others.is_empty() => output::json(only),
+        Some(_) => output::json(&json!(results)),
     }
-    let node = args.node;
+}
+
+async fn print_removal(
+    mover: &Mover,
+    node: NodeId,
+    count: usize,
+    fenced: bool,
+) -> Result<(), Failure> {
     let moved = output::count(count, "partition");
     output::line(&format!("node {node}: {moved} moved to other nodes"))?;
     if !fenced {
@@ -252,7 +323,7 @@ async fn decommission(args: MoveArgs, throttle: Option<u64>) -> Result<(), Failu
         ));
     }
     output::line(&format!("node {node} is unregistered"))?;
-    let voters = admin.quorum().await?.voters;
+    let voters = mover.admin.quorum().await?.voters;
     if voters.iter().any(|voter| voter.node == node) {
         let count = voters.len();
         output::line(&format!(

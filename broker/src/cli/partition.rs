@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use odeon_actors::placement::Placement;
 use odeon_client::{Client, Reassignment};
+use odeon_model::goal::GoalRequest;
 use odeon_model::{NodeId, TopicPartition};
 use serde_json::{Value, json};
 
 use super::reassignment::{
-    ExecuteArgs, INTERRUPTED, Layout, Move, Mover, copied_bytes, replica_sizes, space, throttle,
+    ExecuteArgs, INTERRUPTED, Layout, Move, Mover, copied_bytes, min_insync, replica_sizes, space,
 };
 use super::selection::{self, PARTITIONS};
 use super::units::parse_bytes;
@@ -61,10 +62,11 @@ pub(super) struct ReassignArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct ReassignmentsArgs {
-    /// Wait until they have finished, then remove the throttle and elect all preferred leaders.
+    /// Wait until they and the goals that move replicas have finished, then elect all preferred leaders.
     #[arg(long)]
     wait: bool,
-    /// Limit their copying to this many bytes per second into and out of each node, such as 50MiB.
+    /// Limit their copying, and that of all goals, to this many bytes per second into and out of each node,
+    /// such as 50MiB.
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     throttle: Option<u64>,
     /// Print the reassignments as JSON.
@@ -76,7 +78,7 @@ pub(super) struct ReassignmentsArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct CancelArgs {
-    /// The partitions whose reassignments to cancel [default: all].
+    /// The partitions whose reassignments to cancel [default: all, and the goals that move replicas].
     #[arg(value_name = PARTITIONS)]
     partitions: Vec<String>,
     /// Print the cancelled reassignments as JSON.
@@ -105,13 +107,27 @@ async fn reassign(args: ReassignArgs) -> Result<(), Failure> {
         Some(plan) => plan,
         None => named_plan(&client, &args).await?,
     };
-    let mover = Mover::new(client.admin(), &args.cluster);
+    let mover = Mover::connect(client.admin(), &args.cluster).await?;
     let layout = Layout::fetch(&mover.admin).await?;
     let partitions = check(&plan, &layout)?;
     let moves = layout.moves_to(&plan);
     space::check(&mover.admin, &moves, args.cluster.node_timeout()).await?;
     layout.warn_of_risks(&plan);
-    let result = mover.execute(moves, &partitions, &args.execute).await?;
+    let lowered = moves.iter().filter(|one| one.to.len() < one.from.len());
+    let lowered = lowered.map(|one| (one.partition.clone(), one.to.len())).collect();
+    min_insync::warn(&mover.admin, "the plan", lowered).await?;
+    if !args.execute.dry_run && !mover.copying_goals().await?.is_empty() {
+        // Replicas that are already as requested must override the goals too.
+        let kept =
+            plan.iter().filter(|one| layout.target(&one.name()).as_ref() == Some(&one.replicas));
+        let kept = kept.map(|one| odeon_client::Placement {
+            topic: one.topic.to_string(),
+            partition: one.partition,
+            replicas: one.replicas.clone(),
+        });
+        mover.assign(&Vec::from_iter(kept), None).await?;
+    }
+    let result = mover.execute(moves, &partitions, None, &args.execute).await?;
     match args.execute.json {
         true => output::json(&result),
         false if args.execute.dry_run || args.execute.no_wait => Ok(()),
@@ -163,14 +179,10 @@ fn check(plan: &[Placement], layout: &Layout) -> Result<BTreeSet<TopicPartition>
     Ok(partitions)
 }
 
-fn started(one: Reassignment) -> Move {
-    Move { from: one.original(), to: one.target(), partition: one.partition, is_started: true }
-}
-
 async fn reassignments(args: ReassignmentsArgs) -> Result<(), Failure> {
-    let mover = Mover::new(args.cluster.connect().await?.admin(), &args.cluster);
-    let moves: Vec<Move> =
-        mover.admin.list_reassignments().await?.into_iter().map(started).collect();
+    let mover = Mover::connect(args.cluster.connect().await?.admin(), &args.cluster).await?;
+    let mut moves: Vec<Move> =
+        mover.admin.list_reassignments().await?.iter().map(Move::from).collect();
     let sizes = replica_sizes(&mover.admin, &moves, args.cluster.node_timeout()).await?;
     let row = |one: &Move| {
         let (copied, total) = copied_bytes(one, &sizes);
@@ -186,10 +198,19 @@ async fn reassignments(args: ReassignmentsArgs) -> Result<(), Failure> {
     let columns = ["topic", "partition", "old_replicas", "replicas", "copied_bytes", "total_bytes"];
     let rows = moves.iter().map(row).collect();
     output::objects_or(args.json, &columns, rows, "No reassignment is in progress.")?;
-    if !args.wait {
-        return mover.start(&moves, args.throttle).await;
+    let mut throttle = args.throttle;
+    if let Some(rate) = throttle.take_if(|_| mover.has_goals) {
+        mover.goals(GoalRequest::Throttle(rate)).await?;
     }
-    mover.run(moves, args.throttle).await?;
+    if !args.wait {
+        return mover.start(&moves, throttle).await;
+    }
+    let goals = mover.copying_goals().await?;
+    if !goals.is_empty() {
+        Box::pin(mover.follow(&goals, &moves, args.cluster.timeout())).await?;
+        moves = mover.admin.list_reassignments().await?.iter().map(Move::from).collect();
+    }
+    mover.run(moves, throttle).await?;
     // Reassignments that ended before this command are not listed, and may still have their old leaders.
     let mut electable = BTreeSet::new();
     for topic in mover.admin.cluster().await?.topics() {
@@ -208,8 +229,15 @@ async fn cancel(args: CancelArgs) -> Result<(), Failure> {
     let mut running = admin.list_reassignments().await?;
     running.retain(|one| named.is_empty() || named.contains(&one.partition));
     let partitions: Vec<_> = running.iter().map(|one| one.partition.clone()).collect();
-    let cancelled: BTreeSet<_> =
-        admin.cancel_reassignments(&partitions).await?.into_iter().collect();
+    let mover = Mover::connect(client.admin(), &args.cluster).await?;
+    // One move that cannot be taken back must not leave the goals running.
+    let cancelled = admin.cancel_reassignments(&partitions).await;
+    if named.is_empty() {
+        for goal in mover.copying_goals().await? {
+            mover.cancel(goal).await?;
+        }
+    }
+    let cancelled = BTreeSet::from_iter(cancelled?);
     running.retain(|one| cancelled.contains(&one.partition));
     let row = |one: &Reassignment| -> Value {
         json!({
@@ -222,5 +250,5 @@ async fn cancel(args: CancelArgs) -> Result<(), Failure> {
     let columns = ["topic", "partition", "cancelled_replicas", "replicas"];
     let rows = running.iter().map(row).collect();
     output::objects_or(args.json, &columns, rows, "No reassignment was in progress.")?;
-    throttle::remove_if_idle(&admin, false).await
+    mover.clean_up(false).await
 }

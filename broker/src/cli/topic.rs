@@ -1,11 +1,20 @@
 //! `odeon topic`: create, list, describe, alter, delete.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use odeon_client::{Admin, ClientError, ConfigChange, NewTopic, Topic};
-use odeon_model::{ErrorCode, is_user_topic};
+use odeon_kernel::Ambient;
+use odeon_kernel::clock::timeout;
+use odeon_model::goal::{Goal, GoalRequest};
+use odeon_model::{ErrorCode, TopicPartition, is_user_topic};
 use serde_json::{Value, json};
 
 use super::printable::printable;
+use super::reassignment::{Mover, min_insync};
+use super::units::parse_bytes;
 use super::{ClusterArgs, Failure, interruptible, output};
 
 mod adopt;
@@ -22,7 +31,7 @@ pub(super) enum TopicCommand {
     List(ListArgs),
     /// Show the partitions, leaders, replicas, offsets, sizes and configuration of topics.
     Describe(describe::DescribeArgs),
-    /// Add partitions to a topic, or change its configuration.
+    /// Add partitions to a topic, or change its replication factor or configuration.
     Alter(AlterArgs),
     /// Delete topics and all their records.
     Delete(DeleteArgs),
@@ -85,6 +94,13 @@ pub(super) struct AlterArgs {
     /// New total number of partitions. It must be larger than the current number.
     #[arg(long, short = 'p', value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
+    /// New number of replicas of each partition. The command waits until they are in sync, and the cluster continues
+    /// if it is interrupted.
+    #[arg(long, short = 'r', value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    replication_factor: Option<u16>,
+    /// Limit the copying to this many bytes per second into and out of each node, such as 50MiB [default: no limit].
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes, requires = "replication_factor")]
+    throttle: Option<u64>,
     /// Set a topic configuration property. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
@@ -201,13 +217,14 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
     let is_shown = |topic: &Topic| !topic.internal && (args.json || is_user_topic(&topic.name));
     topics.retain(|topic| args.internal || is_shown(topic));
     topics.sort_by_key(|topic| !is_user_topic(&topic.name));
+    let moving = factors_of_moving(&admin, &topics).await;
     if args.json {
         let topics = topics.iter().map(|topic| {
             json!({
                 "topic": &*topic.name,
                 "id": topic.id.to_string(),
                 "partitions": topic.partitions.len(),
-                "replication_factor": replication_factor(topic),
+                "replication_factor": replication_factor(topic, &moving),
                 "internal": topic.internal,
                 "user_topic": is_user_topic(&topic.name),
             })
@@ -220,26 +237,72 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
             vec![
                 topic.name.to_string(),
                 topic.partitions.len().to_string(),
-                replication_factor(topic).to_string(),
+                replication_factor(topic, &moving).to_string(),
             ]
         })
         .collect();
     output::table(&["TOPIC", "PARTITIONS", "REPLICAS"], &rows)
 }
 
-fn replication_factor(topic: &Topic) -> usize {
-    topic.partitions.first().map_or(0, |one| one.replicas.len())
+/// The original number of replicas of each topic whose first partition is being reassigned. Topics can also be listed
+/// without the permission or the controller that this needs, so a failure is a warning.
+async fn factors_of_moving(admin: &Admin, topics: &[Arc<Topic>]) -> BTreeMap<Arc<str>, usize> {
+    const LIMIT: Duration = Duration::from_secs(5);
+    let mut firsts = topics.iter().filter_map(|topic| topic.partitions.first());
+    if firsts.all(|one| one.isr.len() >= one.replicas.len()) {
+        return BTreeMap::new();
+    }
+    let clock = Ambient::current().clock;
+    let cause = match timeout(&*clock, LIMIT, Box::pin(admin.reassignments_if_permitted())).await {
+        Ok(Ok(Some(all))) => {
+            let moving = all.iter().filter(|one| one.partition.partition == 0);
+            return moving.map(|one| (one.partition.topic.clone(), one.original().len())).collect();
+        }
+        Ok(Ok(None)) => "listing reassignments needs Describe on the cluster".to_owned(),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "listing reassignments timed out".to_owned(),
+    };
+    output::note(&format!(
+        "warning: the numbers of replicas may include unfinished copies: {cause}"
+    ));
+    BTreeMap::new()
+}
+
+/// The number of the first partition's replicas, without those that are being added.
+fn replication_factor(topic: &Topic, moving: &BTreeMap<Arc<str>, usize>) -> usize {
+    let all = topic.partitions.first().map_or(0, |one| one.replicas.len());
+    moving.get(&topic.name).copied().unwrap_or(all)
+}
+
+async fn set_replication_factor(
+    admin: Admin,
+    args: &AlterArgs,
+    factor: usize,
+) -> Result<(), Failure> {
+    let mover = Mover::connect(admin, &args.cluster).await?;
+    let goal = Goal::ReplicationFactor { topic: args.name.clone(), factor };
+    let cluster = mover.admin.cluster().await?;
+    let partitions = cluster.topic(&args.name).into_iter().flat_map(|topic| &topic.partitions);
+    let counts = partitions
+        .map(|one| (TopicPartition::new(args.name.as_str(), one.index), factor))
+        .collect();
+    min_insync::warn(&mover.admin, "this replication factor", counts).await?;
+    mover.goals(GoalRequest::Set(goal.clone(), args.throttle)).await?;
+    output::note("Waiting for the replicas. `odeon partition reassignments` shows their progress.");
+    Box::pin(mover.follow(&[goal], &[], args.cluster.timeout())).await
 }
 
 async fn alter(args: AlterArgs) -> Result<(), Failure> {
     warn_of_ignored(&args.set);
     let keys: Vec<_> = args.set.iter().map(|(key, _)| key).collect();
-    let result = json!({"topic": args.name, "partitions": args.partitions, "set": keys, "unset": args.unset});
-    let sets = args.set.into_iter();
+    let mut result = json!({"topic": args.name, "partitions": args.partitions, "set": keys, "unset": args.unset});
+    let sets = args.set.iter().cloned();
     let mut changes: Vec<_> = sets.map(|(key, value)| ConfigChange::Set(key, value)).collect();
-    changes.extend(args.unset.into_iter().map(ConfigChange::Unset));
-    if changes.is_empty() && args.partitions.is_none() {
-        return Err(Failure::usage("nothing to change: specify --partitions, --set or --unset"));
+    changes.extend(args.unset.iter().cloned().map(ConfigChange::Unset));
+    if changes.is_empty() && args.partitions.is_none() && args.replication_factor.is_none() {
+        return Err(Failure::usage(
+            "nothing to change: specify --partitions, --replication-factor, --set or --unset",
+        ));
     }
     let admin: Admin = args.cluster.connect().await?.admin();
     if !changes.is_empty() {
@@ -247,6 +310,10 @@ async fn alter(args: AlterArgs) -> Result<(), Failure> {
     }
     if let Some(count) = args.partitions {
         admin.create_partitions(&args.name, count).await?;
+    }
+    if let Some(factor) = args.replication_factor {
+        result["replication_factor"] = factor.into();
+        Box::pin(set_replication_factor(admin, &args, factor.into())).await?;
     }
     output::result(args.json, &result, &format!("{}: changed", args.name))
 }

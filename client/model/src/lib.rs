@@ -6,6 +6,8 @@ pub mod acl;
 mod balancer;
 pub mod config;
 mod error_code;
+pub mod goal;
+mod headroom;
 mod ids;
 mod loss;
 pub mod mirror;
@@ -16,6 +18,7 @@ mod topic_name;
 
 pub use balancer::{BalancerMove, BalancerStatus};
 pub use error_code::ErrorCode;
+pub use headroom::disk_headroom_bytes;
 pub use ids::{
     BrokerEpoch, CONTROL_TOPIC_PREFIX, LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch,
     ProducerId, TopicId, TopicPartition, Uuid, is_internal, is_user_topic,

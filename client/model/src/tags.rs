@@ -13,6 +13,10 @@ pub const MIRROR: u32 = 3_377;
 /// Empty in a DescribeLogDirs request. In the response, it holds a [`BalancerStatus`](crate::BalancerStatus) as JSON.
 pub const BALANCER: u32 = 3_514;
 
+/// At the top level of AlterPartitionReassignments, it holds a [`GoalRequest`](crate::goal::GoalRequest) as JSON. In
+/// the response, it holds the resulting [`Goals`](crate::goal::Goals).
+pub const GOALS: u32 = BALANCER;
+
 /// In a DescribeLogDirs result, it lists each [`RecordLoss`](crate::RecordLoss). In an ElectLeaders request, it makes
 /// the receiving broker accept its losses instead of electing.
 pub const RECORD_LOSS: u32 = 3_552;

@@ -16,10 +16,13 @@ use crate::retry::to_the_end;
 use crate::{ClientError, Cluster};
 
 mod balancer;
+mod full_disks;
 mod mirror;
 mod node_problems;
 mod problems;
+mod redundancy;
 
+use balancer::Report;
 use problems::Observations;
 
 /// How well a cluster works, from best to worst.
@@ -64,7 +67,7 @@ pub enum ProblemKind {
     VoterBehind,
     /// A log directory has failed.
     LogDirOffline,
-    /// A log directory has less than 5 % of free space.
+    /// A log directory has less than 5 % of free space. The cluster is unavailable if that stops writes.
     DiskAlmostFull,
     /// Committed records were lost, or may have been, and no operator has accepted that yet.
     DataLoss,
@@ -86,12 +89,15 @@ pub enum ProblemKind {
     ActorFailing,
     /// An operation that a node retries without end, such as writing dead letters, has failed for 30 seconds.
     Stalled,
-    /// The Balancer is enabled, and has paused or cannot rebuild a replica, relieve a disk or finish a move.
+    /// The Balancer has paused, or cannot reach a goal, rebuild a replica, relieve a disk or finish a move.
     BalancerBlocked,
     /// A node has used 80 % of a limit on replicas, groups or anything else that clients create.
     NearLimit,
     /// A mirror into the cluster has stopped a topic, has no running copier, or has had a problem for a minute.
     MirrorStalled,
+    /// Partitions are in fewer racks than the live brokers allow, as after a repair while a rack was down. It is only
+    /// a hint while the Balancer is off.
+    RackSpread,
 }
 
 impl ProblemKind {
@@ -118,6 +124,7 @@ impl ProblemKind {
         Self::BalancerBlocked,
         Self::NearLimit,
         Self::MirrorStalled,
+        Self::RackSpread,
     ];
 
     /// Returns a stable name in snake case, such as `under_replicated`.
@@ -144,6 +151,7 @@ impl ProblemKind {
             Self::BalancerBlocked => "balancer_blocked",
             Self::NearLimit => "near_limit",
             Self::MirrorStalled => "mirror_stalled",
+            Self::RackSpread => "rack_spread",
         }
     }
 
@@ -231,7 +239,7 @@ impl Admin {
         let brokers = Box::pin(self.brokers()).await?;
         let topics = cluster.topics();
         let live = cluster.brokers.keys().copied().collect();
-        let (log_dirs, store_problems) = Box::pin(self.storage_of(live, limit)).await;
+        let (mut log_dirs, mut store_problems) = Box::pin(self.storage_of(live, limit)).await;
         let mut skipped = Vec::new();
 
         let mut under_replicated = Vec::new();
@@ -246,7 +254,12 @@ impl Admin {
 
         let responsive = log_dirs.iter().filter(|(_, dirs)| dirs.is_ok());
         let responsive = responsive.map(|(node, _)| *node).collect();
-        let balancer = Box::pin(self.balancer_from(responsive, limit)).await?;
+        let report: Option<Report> = Box::pin(self.balancer_from(responsive, limit)).await?;
+        // Kafka, which has no Balancer, has no headroom either.
+        if report.is_some() {
+            let full = Box::pin(self.replicas_on_full_disks(&mut log_dirs, limit)).await;
+            store_problems.extend(full_disks::unwritable(&topics, &full));
+        }
         let mirror_problems = Box::pin(self.mirror_problems(&cluster, limit, &mut skipped)).await;
 
         // These requests come last, because they block the connection while there is no controller.
@@ -291,13 +304,23 @@ impl Admin {
             store_problems,
         };
         let mut problems = observations.problems();
-        problems.extend(balancer.iter().flat_map(balancer::problems));
+        let mut hints = Vec::new();
+        if let Some(report) = &report {
+            problems.extend(balancer::problems(&report.status));
+            match observations.rack_spread(report) {
+                // The operator places the replicas, so this may be intended and must not stop rolling restarts.
+                Some(problem) if report.status.mode == "off" => hints.push(problem.message),
+                problem => problems.extend(problem),
+            }
+            hints.extend(observations.out_of_service(report));
+            hints.extend(observations.unreplicated_internal_topics(report));
+            hints.extend(observations.hints(report));
+        }
         problems.extend(mirror_problems);
-        let hints = balancer.as_ref().map(|status| observations.hints(status));
         Ok(ClusterHealth {
             problems,
-            hints: hints.unwrap_or_default(),
-            balancer,
+            hints,
+            balancer: report.map(|report| report.status),
             skipped,
             cluster,
             brokers,

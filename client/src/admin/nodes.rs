@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_kernel::clock::timeout;
 use odeon_model::config::HostPort;
+use odeon_model::goal::GoalRequest;
 use odeon_model::{ErrorCode, NodeId, Offset, PartitionId, TopicPartition, tags};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::alter_partition_reassignments_request::{
@@ -213,6 +214,17 @@ impl Admin {
     /// # Errors
     /// The cluster rejects one of the reassignments or does not respond.
     pub async fn reassign_partitions(&self, placements: &[Placement]) -> Result<(), ClientError> {
+        self.reassign_partitions_at(placements, None).await
+    }
+
+    /// Also limits the copying to `rate` bytes per second. Kafka and releases before 0.1.4 ignore the rate.
+    #[doc(hidden)]
+    pub async fn reassign_partitions_at(
+        &self,
+        placements: &[Placement],
+        rate: Option<u64>,
+    ) -> Result<(), ClientError> {
+        let throttle = rate.filter(|_| !placements.is_empty()).map(GoalRequest::Throttle);
         let topics = placements.iter().map(|one| ReassignableTopic {
             name: one.topic.clone(),
             partitions: vec![ReassignablePartition {
@@ -226,7 +238,7 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             allow_replication_factor_change: true,
             topics: topics.collect(),
-            ..Default::default()
+            unknown_tagged_fields: throttle.iter().map(super::goals::field).collect(),
         };
         let response = self
             .ask_controller::<AlterPartitionReassignmentsRequest>(

@@ -9,7 +9,8 @@ use odeon_protocol::messages::alter_partition_reassignments_request::{
 };
 use odeon_protocol::messages::elect_leaders_request::TopicPartitions;
 use odeon_protocol::messages::{
-    AlterPartitionReassignmentsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsRequest, DescribeClusterRequest, ElectLeadersRequest,
+    ListPartitionReassignmentsRequest,
 };
 
 use super::Admin;
@@ -89,6 +90,27 @@ impl Admin {
         }
         reassignments.sort_by(|a, b| a.partition.cmp(&b.partition));
         Ok(reassignments)
+    }
+
+    /// Returns `None` to a user who may not list the reassignments, without causing a denial in the audit log.
+    #[doc(hidden)]
+    pub async fn reassignments_if_permitted(
+        &self,
+    ) -> Result<Option<Vec<Reassignment>>, ClientError> {
+        /// The bit of Kafka's `AclOperation.DESCRIBE`.
+        const DESCRIBE: i32 = 1 << 8;
+        let request = |_| DescribeClusterRequest {
+            endpoint_type: 1,
+            include_cluster_authorized_operations: true,
+            ..Default::default()
+        };
+        let response = self.ask(request).await?;
+        let what = || "describe the cluster".to_owned();
+        check(what, response.error_code, response.error_message.as_ref())?;
+        match response.cluster_authorized_operations & DESCRIBE {
+            0 => Ok(None),
+            _ => self.list_reassignments().await.map(Some),
+        }
     }
 
     /// Cancels reassignments, which restores the original replicas. Returns the partitions whose reassignment was

@@ -14,7 +14,9 @@ use odeon_tests::{ClusterBuilder, TestCluster};
 use super::commands::{self, Command};
 
 /// Runs a test on four nodes. The topic `t` has one record, on its leader 2 and on node 3.
-fn scenario<F: Future<Output = ()> + Send>(test: impl FnOnce(TestCluster) -> F + Send + 'static) {
+pub(super) fn scenario<F: Future<Output = ()> + Send>(
+    test: impl FnOnce(TestCluster) -> F + Send + 'static,
+) {
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
     let builder = ClusterBuilder::new(4)
         .voters(1)
@@ -34,11 +36,11 @@ fn scenario<F: Future<Output = ()> + Send>(test: impl FnOnce(TestCluster) -> F +
     sim::run(&clock, &rng, Box::pin(work));
 }
 
-async fn run(cluster: &TestCluster, line: &str) {
+pub(super) async fn run(cluster: &TestCluster, line: &str) {
     assert_eq!(Command::start(cluster, line).await, Ok(()), "{line}");
 }
 
-async fn pass(cluster: &TestCluster, seconds: u64) {
+pub(super) async fn pass(cluster: &TestCluster, seconds: u64) {
     cluster.clock().sleep(Duration::from_secs(seconds)).await;
 }
 
@@ -51,7 +53,7 @@ async fn losses(cluster: &TestCluster) -> Vec<&'static str> {
 }
 
 /// The messages of health.
-async fn problems(cluster: &TestCluster) -> String {
+pub(super) async fn problems(cluster: &TestCluster) -> String {
     let problems = Box::pin(commands::health(cluster)).await.unwrap().problems;
     problems.into_iter().map(|one| one.message).collect()
 }

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use odeon_actors::goals;
 use odeon_kernel::locks::lock;
 use odeon_kernel::{Rng, spawn};
 use odeon_metadata::{ConfigResource, MetadataImage};
+use odeon_model::goal::Goal;
 use odeon_model::{NodeId, TopicId};
 use odeon_tests::TestCluster;
 
@@ -340,6 +342,13 @@ impl Operator {
                     .await;
             }
         }
+        let of_moves =
+            goals::moves(&image).into_iter().map(|key| goals::Terms::of(&image, key).rate);
+        let rates =
+            Vec::from_iter(of_moves.chain(goals::list(&image).pending.iter().map(|one| one.rate)));
+        if rates.into_iter().flatten().any(|rate| rate < 1 << 30) {
+            let _ = self.run("partition reassignments --throttle 1GiB").await;
+        }
         let rate = image.config_value(&ConfigResource::default_broker(), BALANCER_RATE);
         let is_moving = !odeon_actors::balancer_moves::recorded(&image).is_empty();
         if is_moving && rate.is_none_or(|rate| **rate != *THROTTLES[2]) {
@@ -362,6 +371,23 @@ impl Operator {
                 let _ = self
                     .run("cluster config unset odeon.limit.replicas odeon.limit.metadata.bytes")
                     .await;
+            }
+        }
+        let status = self
+            .cluster
+            .controller()
+            .and_then(|id| self.cluster.with_node(id, |node| node.handle().balancer.get()));
+        for one in goals::list(&image).pending {
+            let prefix = one.goal.problem_prefix();
+            if status
+                .iter()
+                .flat_map(|status| &status.problems)
+                .any(|text| text.starts_with(&prefix))
+            {
+                if let Goal::Drain(node) = one.goal {
+                    self.intent().excluded.remove(&node);
+                }
+                let _ = self.run(&format!("cluster goals --cancel {}", one.goal.name())).await;
             }
         }
         let retired = self.intent().retired.clone();

@@ -31,6 +31,8 @@ fn with_copy<F>(
         backup.unwrap().put_back(cluster.disk(1)).unwrap();
         original.cluster.restart(1).await;
         original.assert_holds(0..10).await;
+        // Whichever writes its heartbeat first counts as the original.
+        original.pass(2).await;
         let copy = Tiered { topic: cluster.topic(TOPIC), cluster, id: original.id };
         Box::pin(test(original, copy)).await;
     };
@@ -42,7 +44,10 @@ fn no_kind_of_deletion_in_a_copy_removes_the_originals_records() {
     for case in ["retention", "records", "topic", "tiering", "take-over"] {
         with_copy(&[("remote.log.delete.on.disable", "true")], move |original, copy| async move {
             if case == "take-over" {
+                // The recovery was a day ago, so that retention applies.
+                copy.cluster.node_clock(1).shift_wall_ms(-odeon_log::RECOVERY_GRACE_MS);
                 copy.cluster.recover(1, None).unwrap();
+                copy.cluster.node_clock(1).shift_wall_ms(odeon_log::RECOVERY_GRACE_MS);
             }
             copy.cluster.restart(1).await;
             copy.assert_holds(0..10).await;

@@ -143,6 +143,7 @@ fn a_fourth_node_takes_its_share_under_load_by_the_manual() {
         site.run("node drain 4", 0);
         let excluded = || site.json("cluster balancer")["excluded"].clone();
         until("the Balancer leaves the node alone", || excluded() == json!([4]));
+        assert_eq!(site.per_node("service")[3], "drained");
         assert_eq!(site.json("node undrain 4")["leads"], 3);
         until("the Balancer may use the node", || excluded() == json!([]));
         drop(stop);
@@ -154,6 +155,22 @@ fn a_fourth_node_takes_its_share_under_load_by_the_manual() {
     a_decommissioned_node_stays_empty_until_it_is_undrained(&site);
     an_interrupted_reassignment_is_cancelled_or_finished(&site);
     health_reports_a_killed_node(&site, nodes.pop().unwrap());
+    commands_warn_of_too_few_in_sync_replicas(&site);
+}
+
+fn commands_warn_of_too_few_in_sync_replicas(site: &Site) {
+    let warns = |line: &str| {
+        let output = output_of(&mut site.command(line));
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{line}: {errors}");
+        errors.contains("below min.insync.replicas, such as orders-0")
+    };
+    let lower = "partition reassign orders:0 --replicas 1,2 --dry-run";
+    assert!(!warns(lower));
+    site.run("topic alter orders --set min.insync.replicas=3", 0);
+    for line in [lower, "node drain 3", "topic alter orders --replication-factor 2"] {
+        until(line, || warns(line));
+    }
 }
 
 fn a_decommissioned_node_stays_empty_until_it_is_undrained(site: &Site) {
@@ -185,7 +202,8 @@ fn an_interrupted_reassignment_is_cancelled_or_finished(site: &Site) {
         assert_eq!(command.0.exit(WAIT_LIMIT).unwrap().code(), Some(130));
     };
     interrupt();
-    assert!(site.is_throttled());
+    assert!(!site.is_throttled(), "the rate belongs to the move, and is no setting");
+    assert_eq!(site.json("topic list")[0]["replication_factor"], 1);
     site.run("cluster health", 0);
     assert_eq!(site.json("partition cancel")[0]["cancelled_replicas"], json!([4]));
     assert!(!site.is_throttled());

@@ -146,7 +146,7 @@ fn a_leader_that_restarts_before_an_announced_election_still_holds_acks_1_writes
         let leader = orders.leader(0).await;
         let follower = cluster.ids().find(|id| *id != leader).unwrap();
         let log = cluster.log(leader, "orders", 0).unwrap();
-        assert!(leader_handle(&cluster, leader).begin_transfer().await);
+        leader_handle(&cluster, leader).begin_hand_over();
         assert!(kill(&cluster, leader, LEADER).await);
         leader_status(&cluster, leader, |_| true).await;
 

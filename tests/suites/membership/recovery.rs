@@ -21,13 +21,15 @@ fn a_recovered_cluster_stops_the_old_quorum_and_takes_a_survivor_and_an_empty_no
     for target in ["single -p 0", "single -p 1", "single -p 2", "triple"] {
         cluster.run(1, &format!("produce {target}"), "kept\n");
     }
+    cluster.run(1, "consume single -g readers --from beginning -n 3", "");
     let error = cluster.recover(1, "--execute").unwrap_err();
     assert!(error.contains("in use by another process"), "{error}");
     cluster.kill(1);
     cluster.run(2, "produce triple", "later\n");
 
     let dry_run = cluster.recover(1, "--survivors 2").unwrap();
-    let single = &dry_run["report"]["topics"][0];
+    let topics = dry_run["report"]["topics"].as_array().unwrap();
+    let single = topics.iter().find(|topic| topic["topic"] == "single").unwrap();
     assert_eq!(single["in_sync"], 2, "{dry_run}");
     assert_eq!(single["partitions_lost"].as_array().unwrap().len(), 1);
     let executed = cluster.recover(1, "--survivors 2 --execute").unwrap();
@@ -50,4 +52,11 @@ fn a_recovered_cluster_stops_the_old_quorum_and_takes_a_survivor_and_an_empty_no
     let read = |topic| cluster.run(3, &format!("consume {topic} --from beginning --until-end"), "");
     assert_eq!(read("single"), "kept\n".repeat(2));
     assert_eq!(read("triple"), "kept\nlater\nnew\n");
+
+    // In the lost partition, the new record gets an offset that the group has already consumed.
+    cluster.run(3, "topic alter single --set retention.ms=-1", "");
+    for partition in 0..3 {
+        cluster.run(3, &format!("produce single -p {partition}"), "new\n");
+    }
+    assert_eq!(cluster.run(3, "consume single -g readers -n 3", ""), "new\n".repeat(3));
 }

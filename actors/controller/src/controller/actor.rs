@@ -394,10 +394,6 @@ impl ControllerState {
         if !fenced.is_empty() {
             tracing::warn!(brokers = ?fenced, "fenced brokers that sent no heartbeat within broker.session.timeout.ms");
         }
-        let moved = active.decisions.balance_leaders(&mut draft, now);
-        if moved > 0 {
-            tracing::info!(moved, "moved partition leadership back to preferred replicas");
-        }
         Decisions::unregister_former_voters(&mut draft, || Voters(&self.arguments).all());
         let now_ms = self.arguments.clock.now_ms();
         active.decisions.remove_expired_tokens(&mut draft, now, now_ms);

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use odeon_model::goal::{Goal, GoalRequest, Goals};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, PartitionId, Uuid};
 use odeon_quorum::{Proposed, QuorumRole};
 use ractor::RpcReplyPort;
@@ -99,6 +100,8 @@ pub(super) enum Command {
     Reassign {
         partitions: Vec<Reassignment>,
         allow_replication_factor_change: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rate: Option<u64>,
     },
     AllocateProducerIds {
         broker_id: NodeId,
@@ -130,6 +133,10 @@ pub(super) enum Command {
     },
     /// Start and end the Balancer's moves. Older releases reject this command.
     Balance(Vec<BalancerRequest>),
+    /// List, set or cancel goals. Older releases reject this command and the next.
+    Goals(GoalRequest),
+    /// Remove a goal that the Balancer has reached.
+    FinishGoal(Goal),
 }
 
 /// The result of a command. `dispatch::decide` maps each command to its variant.
@@ -153,6 +160,7 @@ pub(super) enum Outcome {
     Scram(Vec<Result<(), Refusal>>),
     /// When a delegation token expires.
     TokenExpiry(i64),
+    Goals(Goals),
 }
 
 /// An outcome that is committed.
@@ -187,6 +195,8 @@ impl Command {
             | Self::AlterQuotas { validate_only, .. }
             | Self::UpdateFeatures { validate_only, .. } => *validate_only,
             Self::AlterConfigs(request) => request.validate_only,
+            Self::Goals(_) => true,
+            Self::FinishGoal(_) => false,
             Self::AlterScram(_) | Self::ChangeToken(_) | Self::Balance(_) => false,
             // A repeated change could undo a later one by another client.
             Self::Acls(change) => *change == AclChange::Create(Vec::new()),
@@ -263,10 +273,10 @@ impl Command {
                 let (election, partitions) = (*election, halve(partitions.as_mut()?)?);
                 Some(Self::ElectLeaders { election, partitions: Some(partitions) })
             }
-            Self::Reassign { partitions, allow_replication_factor_change } => {
+            Self::Reassign { partitions, allow_replication_factor_change, rate } => {
                 let allow_replication_factor_change = *allow_replication_factor_change;
                 let partitions = halve(partitions)?;
-                Some(Self::Reassign { partitions, allow_replication_factor_change })
+                Some(Self::Reassign { partitions, allow_replication_factor_change, rate: *rate })
             }
             _ => None,
         }

@@ -52,7 +52,11 @@ pub(super) fn decide(
     command: Command,
     voters: Voters<'_>,
 ) -> Result<Outcome, Refusal> {
-    Ok(match command {
+    let may_end_goals = matches!(
+        command,
+        Command::DeleteTopics { .. } | Command::AlterConfigs(_) | Command::UnregisterBroker { .. }
+    );
+    let outcome = match command {
         Command::CreateTopics { topics, validate_only } => {
             Outcome::Created(decisions.create_topics(draft, topics, validate_only))
         }
@@ -100,8 +104,13 @@ pub(super) fn decide(
         Command::ElectLeaders { election, partitions } => {
             Outcome::Elections(decisions.elect_leaders(draft, election, partitions))
         }
-        Command::Reassign { partitions, allow_replication_factor_change: may_change } => {
-            Outcome::Reassignments(decisions.alter_reassignments(draft, &partitions, may_change))
+        Command::Reassign { partitions, allow_replication_factor_change: may_change, rate } => {
+            Outcome::Reassignments(decisions.reassign_at(draft, &partitions, may_change, rate)?)
+        }
+        Command::Goals(request) => Outcome::Goals(decisions.alter_goals(draft, &request)?),
+        Command::FinishGoal(goal) => {
+            draft.finish_goal(&goal);
+            Outcome::Done
         }
         Command::Balance(requests) => {
             let step = |request| decisions.balancer_step(draft, request);
@@ -126,5 +135,9 @@ pub(super) fn decide(
             decisions.update_features(draft, &updates, &voters.others(), validate_only)?;
             Outcome::Done
         }
-    })
+    };
+    if may_end_goals {
+        decisions.cancel_obsolete_goals(draft);
+    }
+    Ok(outcome)
 }

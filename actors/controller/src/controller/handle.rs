@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use odeon_kernel::Slot;
 use odeon_model::acl::{Acl, AclFilter};
+use odeon_model::goal::{Goal, GoalRequest, Goals};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, PartitionId, ProducerId, Uuid};
 
 use super::acls::{AclChange, PackedAcl, PackedFilter, SizeLimit};
@@ -280,8 +281,37 @@ impl ControllerHandle {
         partitions: Vec<Reassignment>,
         allow_replication_factor_change: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
-        let command = Command::Reassign { partitions, allow_replication_factor_change };
+        self.reassign_at(partitions, allow_replication_factor_change, None).await
+    }
+
+    /// Like [`Self::reassign`], and limits the copying to `rate` bytes per second.
+    ///
+    /// # Errors
+    /// See [`ControllerHandle`].
+    pub async fn reassign_at(
+        &self,
+        partitions: Vec<Reassignment>,
+        allow_replication_factor_change: bool,
+        rate: Option<u64>,
+    ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
+        let command = Command::Reassign { partitions, allow_replication_factor_change, rate };
         expect!(self, command, Outcome::Reassignments)
+    }
+
+    /// Lists or changes the goals, and returns them.
+    ///
+    /// # Errors
+    /// See [`ControllerHandle`]; and [`ErrorCode::InvalidRequest`] for an invalid goal.
+    pub async fn goals(&self, request: GoalRequest) -> Result<Goals, Refusal> {
+        expect!(self, Command::Goals(request), Outcome::Goals)
+    }
+
+    /// Removes a goal that is reached.
+    ///
+    /// # Errors
+    /// See [`ControllerHandle`].
+    pub async fn finish_goal(&self, goal: Goal) -> Result<(), Refusal> {
+        self.client.deliver(Command::FinishGoal(goal)).await.map(drop)
     }
 
     /// Carries out the Balancer's requests. The results are in request order, with [`ErrorCode::InvalidUpdateVersion`]

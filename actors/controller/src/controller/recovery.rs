@@ -5,15 +5,52 @@
 
 use odeon_kernel::Rng;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_metadata::{MetadataImage, MetadataRecord, NO_LEADER};
+use odeon_log::RECOVERY_GRACE_MS;
+use odeon_metadata::{
+    ConfigResource, ConfigResourceType, MetadataImage, MetadataRecord, NO_LEADER,
+};
 use odeon_schema::metadata::register_broker_record::BrokerFeature;
-use odeon_schema::metadata::{PartitionRecord, ProducerIdsRecord};
+use odeon_schema::metadata::{ConfigRecord, PartitionRecord, ProducerIdsRecord};
 
 use super::LOG_REPORTS_FEATURE;
 use super::state::give_up_writing;
 
 /// More changes of one partition than a copy can lack. Clients ignore a leader with an epoch below one they have seen.
 pub const EPOCH_GAP: i32 = 1_000_000;
+
+/// The config resource whose keys are the times of the recoveries. It is no legal topic name, so clients cannot see it.
+const RECOVERIES: &str = "odeon:recoveries";
+
+/// Adds the time of its recovery to a [`recovered_image`], in milliseconds since 1970.
+pub fn note_recovery(image: &mut MetadataImage, now_ms: i64) {
+    let record = ConfigRecord {
+        resource_type: ConfigResourceType::Topic.code(),
+        resource_name: RECOVERIES.to_owned(),
+        name: now_ms.to_string(),
+        value: Some(image.cluster_id().to_string()),
+        ..Default::default()
+    };
+    image.apply(&record.into());
+}
+
+/// Returns the times that [`note_recovery`] has added, in no particular order.
+pub fn recovery_times(image: &MetadataImage) -> Vec<i64> {
+    let times = image.config_map(&ConfigResource::topic(RECOVERIES)).into_keys();
+    times.filter_map(|time| time.parse().ok()).collect()
+}
+
+/// Returns whether the cluster was recovered so recently that nothing expires by age.
+pub fn is_in_recovery_grace(image: &MetadataImage, now_ms: i64) -> bool {
+    recovery_times(image).iter().any(|time| now_ms < time.saturating_add(RECOVERY_GRACE_MS))
+}
+
+/// Returns the highest leader epoch that a partition, now at `epoch`, can have had before the first of the recoveries
+/// at `times` that followed `since_ms`. Returns `None` if none followed, or if the partition is newer.
+pub fn last_epoch_before_recovery(epoch: i32, times: &[i64], since_ms: i64) -> Option<i32> {
+    let later = times.iter().filter(|time| **time > since_ms).count();
+    let gaps = epoch / EPOCH_GAP - i32::try_from(later.checked_sub(1)?).ok()?;
+    (gaps > 0).then(|| gaps * EPOCH_GAP - 1)
+}
 
 /// Returns the first image of the cluster `cluster_id`, or `None` if a counter would overflow.
 pub fn recovered_image(
@@ -68,4 +105,25 @@ fn remove_leader(partition: &mut PartitionRecord) -> Option<()> {
     partition.leader_epoch = partition.leader_epoch.checked_add(EPOCH_GAP)?;
     partition.partition_epoch = partition.partition_epoch.checked_add(EPOCH_GAP)?;
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_recovery_is_remembered_and_bounds_the_epochs_before_it() {
+        let mut image = MetadataImage::new("old");
+        assert!(!is_in_recovery_grace(&image, 0));
+        for now_ms in [100, 200] {
+            image = recovered_image(&image, "new", &Rng::from_seed(1)).unwrap();
+            note_recovery(&mut image, now_ms);
+        }
+        assert!(is_in_recovery_grace(&image, 199 + RECOVERY_GRACE_MS));
+        assert!(!is_in_recovery_grace(&image, 200 + RECOVERY_GRACE_MS));
+        let times = recovery_times(&image);
+        let epochs = [50, 150, 250].map(|ms| last_epoch_before_recovery(2_000_007, &times, ms));
+        assert_eq!(epochs, [Some(999_999), Some(1_999_999), None]);
+        assert_eq!(last_epoch_before_recovery(7, &times, 150), None);
+    }
 }

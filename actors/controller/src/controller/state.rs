@@ -16,6 +16,8 @@
 //! | `sessions` | when a broker's session expires |
 //! | `partitions` | a partition's next ISR, leader and eligible replicas |
 //! | `reassignments` | AlterPartitionReassignments, the Balancer's requests, and when a reassignment is complete |
+//! | `goals` | operators' goals, and the rates of moves |
+//! | `old_throttles` | the throttle settings that commands left before the cluster had goals |
 //! | `elections` | ElectLeaders, preferred leaders, and the elections when brokers join, leave or have a hanging disk |
 //! | `isr_changes` | AlterPartition |
 //! | `log_reports` | when the logs of a partition without a leader are compared |
@@ -54,12 +56,14 @@ mod configs;
 mod credentials;
 mod elections;
 mod features;
+mod goals;
 mod isr_changes;
 mod limits;
 mod log_reports;
 mod min_insync;
 mod mirroring;
 mod names;
+mod old_throttles;
 mod partitions;
 mod placement;
 mod queues;
@@ -71,6 +75,7 @@ mod tiering;
 mod topics;
 
 pub use cluster::PRODUCER_ID_BLOCK;
+pub use elections::due_for_election;
 pub use names::{check_topic_name, topic_name_problem};
 pub(super) use tiering::give_up_writing;
 pub use tiering::{owner_of, remote_deletions, topic_writer, writer_of};
@@ -206,7 +211,19 @@ impl Draft {
             !held || self.is_leader_in_isr(&record),
             "a partition's leader would be outside its ISR after {record:?}"
         );
+        let reassigned = match &record {
+            MetadataRecord::PartitionChange(change)
+                if change.adding_replicas.is_some() || change.removing_replicas.is_some() =>
+            {
+                Some((change.topic_id, change.partition_id))
+            }
+            _ => None,
+        };
         self.records.push(record);
+        if let Some(key) = reassigned {
+            // Whichever decision ends a move also ends its rate.
+            self.edit_terms(key, |terms| terms);
+        }
     }
 
     /// Returns false if the record is about a partition whose leader is not in its ISR.
@@ -236,8 +253,6 @@ pub(super) struct Decisions {
     settings: ControllerSettings,
     sessions: Sessions,
     log_reports: log_reports::LogReports,
-    /// The time of the last leader balance check.
-    last_balance: Duration,
     /// When expired delegation tokens are removed next.
     next_token_check: Duration,
     rng: Rng,
@@ -260,7 +275,6 @@ impl Decisions {
             settings,
             sessions,
             log_reports: Default::default(),
-            last_balance: now.monotonic,
             next_token_check: now.monotonic,
             rng,
         }

@@ -19,6 +19,8 @@ mod configs;
 mod elections;
 mod eligible;
 mod features;
+mod formats;
+mod goals;
 mod invariants;
 mod limits;
 mod link;

@@ -133,6 +133,22 @@ impl GroupHandle {
         self.read(move |groups| groups.fetch(&request)).await
     }
 
+    /// Like [`Self::fetch`], and also returns which offsets are from before a recovery of the cluster.
+    ///
+    /// # Errors
+    /// As [`Self::fetch`].
+    pub async fn fetch_with_inherited(
+        &self,
+        request: FetchRequest,
+    ) -> Result<(Vec<FetchedTopic>, Vec<InheritedOffset>), ErrorCode> {
+        self.read(move |groups| {
+            let topics = groups.fetch(&request)?;
+            let inherited = groups.inherited(&request.group_id, &topics);
+            Ok((topics, inherited))
+        })
+        .await
+    }
+
     /// OffsetDelete.
     ///
     /// # Errors

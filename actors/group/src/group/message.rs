@@ -369,3 +369,18 @@ pub struct ListedGroup {
     /// The group's type as Kafka writes it: `classic`, `consumer`, `share` or `streams`.
     pub group_type: &'static str,
 }
+
+/// A fetched offset that was committed before a recovery of the cluster, and may be beyond the recovered log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct InheritedOffset {
+    /// The index of its topic in the reply, and of its partition in that topic.
+    pub position: (usize, usize),
+    /// The topic's id.
+    pub topic_id: Uuid,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The partition's leader, or -1.
+    pub leader: i32,
+    /// The highest leader epoch of the records from before that recovery.
+    pub last_epoch: LeaderEpoch,
+}

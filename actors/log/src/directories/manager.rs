@@ -22,7 +22,7 @@ use crate::file_io::dir::DirState;
 use crate::file_io::files::{DescriptorRetryDisk, FileCache, Folder};
 use crate::file_io::topic_id::write_topic_id;
 use crate::format::checkpoint::{self, LOST_RECORDS, PARTITION_METADATA, topic_id_text};
-use crate::format::meta::MetaProperties;
+use crate::format::meta::{META, MetaProperties};
 use crate::format::names::{dir_name, is_legal_topic};
 use crate::partition::compaction::{Cleaning, CleaningLimits, Dirt};
 use crate::partition::log::Log;
@@ -40,6 +40,7 @@ mod losses;
 mod moving;
 mod producer_ages;
 mod retiring;
+mod vanished;
 
 pub use adopting::{Adopted, Adoption};
 use dir::{Dir, open_dir};
@@ -160,7 +161,7 @@ impl LogManager {
             let twin = dirs.iter().find(|other| other.state.id() == dir.state.id());
             if let Some(twin) = twin.filter(|_| !dir.state.is_offline()) {
                 return Err(LogError::WrongOwner {
-                    path: path.join(crate::format::meta::META),
+                    path: path.join(META),
                     key: "directory.id",
                     found: dir.state.id().to_string(),
                     wanted: format!("(an id other than that of {})", twin.state.path().display()),
@@ -236,6 +237,14 @@ impl LogManager {
     /// Returns the directories in the order of `log.dirs`, including offline ones.
     pub fn directories(&self) -> impl Iterator<Item = &Arc<DirState>> {
         self.dirs.iter().map(|dir| &dir.state)
+    }
+
+    /// Keeps the records from before a recovery of the cluster for [`RECOVERY_GRACE_MS`](crate::RECOVERY_GRACE_MS),
+    /// whatever their age, unless their disk is full. `recovered_ms` is in milliseconds since 1970.
+    pub fn keep_restored(&self, recovered_ms: i64) {
+        for dir in self.directories() {
+            dir.recovered_ms.store(recovered_ms, Ordering::Relaxed);
+        }
     }
 
     /// Returns the number of open files.
@@ -329,7 +338,7 @@ impl LogManager {
 
 impl LogManager {
     /// Returns a partition's log. A new one is created in the requested directory, or else in the online one with the
-    /// fewest partitions, and becomes durable with its first sync.
+    /// fewest partitions among those with space, and becomes durable with its first sync.
     ///
     /// # Errors
     /// `WrongTopicId` if the log belongs to another topic of the same name; `BadName`; `NoDirectory`; `Corrupt` if the
@@ -442,7 +451,9 @@ impl LogManager {
 
     fn emptiest(&self) -> Result<&Dir> {
         let online = self.dirs.iter().filter(|dir| !dir.state.is_offline());
-        online.min_by_key(|dir| dir.state.logs()).ok_or(LogError::NoDirectory)
+        online
+            .min_by_key(|dir| (dir.state.fullness(), dir.state.logs()))
+            .ok_or(LogError::NoDirectory)
     }
 }
 

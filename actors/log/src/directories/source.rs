@@ -2,14 +2,16 @@
 //! [`LogManager::adopt`](crate::LogManager::adopt). It never changes the partition's files.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use odeon_kernel::disk::{DirLock, OpenMode, SharedDisk};
 use odeon_model::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
+use crate::directories::journal_view::JournalView;
 use crate::error::{At, LogError, Result};
 use crate::format::checkpoint::{self, LOG_START, RECOVERY_POINT};
 use crate::format::head::LOG_HEAD;
-use crate::format::meta::{CLEAN_SHUTDOWN, LOCK, has_journal};
+use crate::format::meta::{CLEAN_SHUTDOWN, LOCK};
 use crate::format::names::{
     LOG, SNAPSHOT, SWAP, TXN_INDEX, parse_dir_name, parse_offset, parse_stray_dir_name,
 };
@@ -24,13 +26,17 @@ pub struct LogSource {
     pub partition: TopicPartition,
     /// The topic id in `partition.metadata`, if that file exists.
     pub topic_id: Option<Uuid>,
-    /// The total size of the segments.
+    /// The total size of the segments, without records that only a journal has.
     pub size_bytes: u64,
     /// Whether the broker shut down cleanly, so that no write may be incomplete.
     clean: bool,
     recovery_point: Offset,
     log_start: Option<Offset>,
     is_tiered: bool,
+    /// Shared by the sources that were found together. It is read at its first use, when the directory is locked.
+    journal: Arc<OnceLock<JournalView>>,
+    /// Whether the other partitions of the log directory were left out.
+    is_alone: bool,
 }
 
 /// What [`LogSource::check`] found.
@@ -72,18 +78,28 @@ impl LogSource {
         let holds_files = entries.iter().any(|entry| {
             entry.name == checkpoint::PARTITION_METADATA || parse_offset(&entry.name, LOG).is_some()
         });
+        let journal = Arc::new(OnceLock::new());
         match own.filter(|_| holds_files) {
-            Some(partition) => Ok(vec![Self::read(disk, path, partition)?]),
+            Some(partition) => {
+                Ok(vec![Self { is_alone: true, ..Self::read(disk, path, partition, journal)? }])
+            }
             None => entries
                 .into_iter()
                 .filter(|entry| entry.is_dir)
                 .filter_map(|entry| Some((partition_of(&entry.name)?, entry.name)))
-                .map(|(partition, name)| Self::read(disk, path.join(name), partition))
+                .map(|(partition, name)| {
+                    Self::read(disk, path.join(name), partition, journal.clone())
+                })
                 .collect(),
         }
     }
 
-    fn read(disk: &SharedDisk, folder: PathBuf, partition: TopicPartition) -> Result<Self> {
+    fn read(
+        disk: &SharedDisk,
+        folder: PathBuf,
+        partition: TopicPartition,
+        journal: Arc<OnceLock<JournalView>>,
+    ) -> Result<Self> {
         let root = folder.parent().unwrap_or(Path::new("/")).to_owned();
         let known = |name: &str| -> Result<Option<Offset>> {
             let table = checkpoint::read_offsets(disk, &root.join(name))?;
@@ -100,6 +116,8 @@ impl LogSource {
             recovery_point: known(RECOVERY_POINT)?.unwrap_or(0),
             log_start: known(LOG_START)?,
             is_tiered: disk.exists(&folder.join(LOG_HEAD)),
+            journal,
+            is_alone: false,
             size_bytes,
             partition,
             folder,
@@ -128,18 +146,29 @@ impl LogSource {
         }
     }
 
-    /// Validates every batch, including its CRC. `progress` receives the bytes read since its last call.
+    /// Returns the journal that a killed Odeon node has left in the log directory. Lock the directory first.
+    ///
+    /// # Errors
+    /// See [`JournalView::read`].
+    pub fn journal(&self, disk: &SharedDisk) -> Result<&JournalView> {
+        if let Some(journal) = self.journal.get() {
+            return Ok(journal);
+        }
+        let mut journal = JournalView::read(disk, self.root())?;
+        if self.is_alone {
+            journal.keep_only(&self.partition);
+        }
+        Ok(self.journal.get_or_init(|| journal))
+    }
+
+    /// Validates every batch and its CRC, also in the journal. `progress` receives the bytes read since its last call.
     ///
     /// # Errors
     /// `Corrupt` for anything that a crash cannot cause, that is, all but an incomplete last write after
-    /// the recovery point. Also for batches older than format 2. `JournalNotReplayed`; `Io`.
+    /// the recovery point. Also for batches older than format 2. `Io`.
     pub fn check(&self, disk: &SharedDisk, progress: &mut dyn FnMut(u64)) -> Result<SourceReport> {
-        // A stray was synced when it was set aside.
-        let name = self.folder.file_name().unwrap_or_default().to_string_lossy();
-        if parse_dir_name(&name).is_some() && has_journal(disk, self.root()) {
-            let dir = self.root().to_owned();
-            return Err(LogError::JournalNotReplayed { dir });
-        }
+        let journal = self.journal(disk)?;
+        let disk = &journal.overlay(disk, &self.folder)?;
         let segments = segments(disk, &self.folder)?;
         let mut report = SourceReport::default();
         let mut end = segments.first().map_or(0, |(base, _)| *base);
@@ -180,6 +209,15 @@ impl LogSource {
             }
         }
         report.log_end = end.max(report.log_start);
+        if let Some(last) = journal.entries_of(disk, &self.folder)?.pop()
+            && last.end_offset > report.log_end
+        {
+            let detail = format!(
+                "the valid batches end at offset {end}, but the journal has records up to offset {}",
+                last.end_offset
+            );
+            return Err(LogError::Corrupt { path: self.folder.clone(), detail });
+        }
         report.latest_epoch = report.latest_epoch.max(self.checkpointed_epoch(disk)?);
         Ok(report)
     }
@@ -187,6 +225,11 @@ impl LogSource {
     /// Returns whether Odeon's remote storage may have records before the start in `report`. They are not imported.
     pub fn has_remote_records(&self, report: &SourceReport) -> bool {
         self.is_tiered && self.log_start.unwrap_or(0) < report.log_start
+    }
+
+    /// Returns whether [`LogSource::check`] found a damaged journal, so that the newest records may be missing.
+    pub fn has_damaged_journal(&self) -> bool {
+        self.journal.get().is_some_and(JournalView::is_damaged)
     }
 
     fn checkpointed_epoch(&self, disk: &SharedDisk) -> Result<Option<LeaderEpoch>> {

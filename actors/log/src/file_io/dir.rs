@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use odeon_kernel::disk::{SharedDisk, SpaceReserve};
@@ -22,6 +22,11 @@ use crate::file_io::tail::{MAX_TAILS, Tails};
 const CONCURRENT_SYNCS: usize = 4;
 /// The maximum number of threads that a stalled disk can block in writes.
 const CONCURRENT_WRITES: u64 = 4;
+/// A disk is almost full, as in the health report, if less than its size divided by this is free.
+const ALMOST_FULL_PART: u64 = 20;
+
+/// How long after a cluster's recovery its records and group offsets do not expire, in milliseconds.
+pub const RECOVERY_GRACE_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// A class of disk work with its own concurrency limit. No lane waits for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +56,8 @@ pub struct DirState {
     pub(crate) reserve: Arc<SpaceReserve>,
     /// A write failed for lack of space since the free space was last refreshed.
     pub(crate) ran_out: AtomicBool,
+    /// When the cluster was last recovered, in milliseconds since 1970; `i64::MIN` if never.
+    pub(crate) recovered_ms: AtomicI64,
     disk: SharedDisk,
     logs: AtomicIsize,
     prompt: ByteBudget,
@@ -88,6 +95,7 @@ impl DirState {
             internal_headroom: Headroom::for_internal_topics(),
             reserve,
             ran_out: AtomicBool::new(false),
+            recovered_ms: AtomicI64::new(i64::MIN),
             disk,
             logs: AtomicIsize::new(0),
             prompt: ByteBudget::new(CONCURRENT_SYNCS as u64),
@@ -236,6 +244,25 @@ impl DirState {
         self.ran_out.load(Ordering::Relaxed)
             || disk_headroom::is_low(self.disk.space_bytes(&self.path))
             || self.reserve.is_disk_full()
+    }
+
+    /// Returns 0 if the disk has space for a new log, 1 if it is almost full, and 2 if it rejects writes or soon will.
+    /// Blocks.
+    pub(crate) fn fullness(&self) -> u8 {
+        let space = self.disk.space_bytes(&self.path);
+        let is_almost_full = matches!(space, Ok((free, total)) if free < total / ALMOST_FULL_PART);
+        match self.ran_out.load(Ordering::Relaxed) || disk_headroom::is_low(space) {
+            true => 2,
+            false => u8::from(is_almost_full),
+        }
+    }
+
+    /// Returns whether an expired segment stays because a recent recovery has restored it. Blocks.
+    pub(crate) fn keeps_restored(&self, newest_ms: i64, now_ms: i64) -> bool {
+        let recovered_ms = self.recovered_ms.load(Ordering::Relaxed);
+        newest_ms <= recovered_ms
+            && now_ms < recovered_ms.saturating_add(RECOVERY_GRACE_MS)
+            && self.fullness() < 2
     }
 
     fn note_if_full(&self, error: &LogError) {

@@ -5,10 +5,8 @@
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The headroom of a large disk.
-const KEPT_BYTES: u64 = 64 << 20;
-/// A small disk's headroom is its size divided by this.
-const KEPT_PART: u64 = 20;
+use odeon_model::disk_headroom_bytes;
+
 /// The most bytes that are written between two queries of the free space.
 const KNOWN_BYTES: u64 = 16 << 20;
 
@@ -42,7 +40,7 @@ impl Headroom {
         let Ok((free, total)) = space() else {
             return Ok(());
         };
-        let kept = KEPT_BYTES.min(total / KEPT_PART);
+        let kept = disk_headroom_bytes(total);
         let left = left(bytes, free, if self.is_internal { kept / 8 } else { kept })?;
         // Other writers use the same free space, so count on only a part of it.
         let known = KNOWN_BYTES.min(left / 4);
@@ -62,12 +60,12 @@ pub(crate) fn borrow(bytes: u64, space: io::Result<(u64, u64)>) -> io::Result<()
     let Ok((free, total)) = space else {
         return Ok(());
     };
-    left(bytes, free, KEPT_BYTES.min(total / KEPT_PART) / 4).map(drop)
+    left(bytes, free, disk_headroom_bytes(total) / 4).map(drop)
 }
 
 /// Returns whether less than twice the headroom is free. `space` has the free and total bytes.
 pub(crate) fn is_low(space: io::Result<(u64, u64)>) -> bool {
-    space.is_ok_and(|(free, total)| free < 2 * KEPT_BYTES.min(total / KEPT_PART))
+    space.is_ok_and(|(free, total)| free < 2 * disk_headroom_bytes(total))
 }
 
 /// Returns the free bytes that remain above `kept` after a write of `bytes`.

@@ -11,6 +11,7 @@ use odeon_kernel::locks::{lock, write};
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::{Offset, Uuid};
 
+use crate::config::LogConfig;
 use crate::error::{At, LogError, Result, later_if_full};
 use crate::file_io::files::{remove_if_there, rewrite};
 use crate::format::names::{SNAPSHOT, file_name, parse_offset};
@@ -70,16 +71,20 @@ impl LogWriter {
     fn retain(&self, now_ms: i64, now: Duration, high_watermark: Offset) -> Result<Retained> {
         let shared = &*self.shared;
         let mut core = self.core()?;
-        let owner = shared.owner();
+        let bounds = Bounds::of(shared, high_watermark);
+        let owner = bounds.config.tiering.map(|tiering| tiering.owner);
         if shared.is_roll_due(now_ms)? {
             self.roll_locked(&mut core)?;
         }
-        let mut due = count_due(shared, now_ms, high_watermark)?;
+        let mut due = count_due(shared, now_ms, &bounds)?;
         // The log continues in an empty segment, so that offsets are never reused.
         if due > 0 && due == shared.segments().len() && !self.roll_locked(&mut core)? {
             due -= 1;
         }
         let segments = shared.segments();
+        if due > 0 {
+            bounds.assert_removable(shared, segments[due].base_offset);
+        }
         if due > 0 && owner.is_none() {
             shared.raise_log_start(segments[due].base_offset);
         }
@@ -143,11 +148,16 @@ impl LogWriter {
     }
 
     /// Takes `segment` out of the log if it is still the oldest. Its files are removed later.
-    fn retire(&self, segment: Arc<Segment>, due: Duration) -> Result<bool> {
+    pub(crate) fn retire(&self, segment: Arc<Segment>, due: Duration) -> Result<bool> {
         let mut core = self.core()?;
         let shared = &self.shared;
         let stays = |other: &Arc<Segment>| !Arc::ptr_eq(other, &segment);
         if shared.segments().first().is_none_or(stays) {
+            return Ok(false);
+        }
+        // A truncation since the decision may have made it the active segment again.
+        if shared.segments().get(1).is_none_or(|next| next.base_offset > shared.view.local_start())
+        {
             return Ok(false);
         }
         segment.mark_deleted()?;
@@ -252,7 +262,7 @@ impl LogWriter {
             || core.has_excess_reserve()
             || self.shared.head.anchors.needs_saving()
             || self.shared.is_roll_due(now_ms)?
-            || count_due(&self.shared, now_ms, high_watermark)? > 0)
+            || count_due(&self.shared, now_ms, &Bounds::of(&self.shared, high_watermark))? > 0)
     }
 
     /// Runs [`LogWriter::apply_retention`], [`LogWriter::run_deletions`] and, if the log is too slow to fill its
@@ -337,17 +347,62 @@ impl LogReader {
         });
         // Also for a busy log: what this reads is cached, so the writer's own check need not wait for the disk.
         shared.check_usable().is_ok()
-            && matches!(count_due(shared, now_ms, Offset::MAX), Ok(0))
+            && matches!(count_due(shared, now_ms, &Bounds::of(shared, Offset::MAX)), Ok(0))
             && matches!(shared.is_roll_due(now_ms), Ok(false))
             && !shared.head.anchors.needs_saving()
             && is_settled
     }
 }
 
+/// What limits one pass of retention. It is read once, because these values change without the log's lock.
+struct Bounds {
+    config: Arc<LogConfig>,
+    local_start: Offset,
+    tiered_end: Offset,
+    high_watermark: Offset,
+}
+
+impl Bounds {
+    fn of(shared: &Shared, high_watermark: Offset) -> Self {
+        Self {
+            config: shared.config(),
+            local_start: shared.view.local_start(),
+            tiered_end: shared.view.tiered_end().unwrap_or(0),
+            high_watermark,
+        }
+    }
+
+    /// Asserts that the segments before `end` may be removed.
+    fn assert_removable(&self, shared: &Shared, end: Offset) {
+        let partition = &shared.partition;
+        assert!(
+            end <= self.high_watermark,
+            "retention would remove uncommitted records of {partition}, up to {end}"
+        );
+        if end <= self.local_start {
+            return;
+        }
+        if self.config.tiering.is_some() {
+            // The store must have these records before their last local copy goes. The planted bug is left for the
+            // simulation's own check to find.
+            assert!(
+                end <= self.tiered_end || is_planted(Bug::EarlyLocalDeletion),
+                "retention would remove records of {partition} before their upload, up to {end}"
+            );
+        } else {
+            assert!(
+                self.config.delete,
+                "retention would remove records of {partition} against its cleanup policy"
+            );
+        }
+    }
+}
+
 /// Returns the number of oldest segments that retention may remove.
-fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usize> {
-    let config = shared.config();
-    let (start, log_end) = (shared.view.local_start(), shared.view.log_end());
+fn count_due(shared: &Shared, now_ms: i64, bounds: &Bounds) -> Result<usize> {
+    let config = &bounds.config;
+    let start = bounds.local_start;
+    let log_end = shared.view.log_end();
     let segments = shared.segments();
     let size: u64 = segments.iter().map(|segment| segment.size()).sum();
     let (limit_ms, limit_bytes) = match config.tiering {
@@ -356,8 +411,8 @@ fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usi
         None => (-1, -1),
     };
     let bound = match config.tiering.is_some() && !is_planted(Bug::EarlyLocalDeletion) {
-        true => high_watermark.min(shared.view.tiered_end().unwrap_or(0).max(start)),
-        false => high_watermark,
+        true => bounds.high_watermark.min(bounds.tiered_end.max(start)),
+        false => bounds.high_watermark,
     };
     let limit = u64::try_from(limit_bytes).ok();
     let mut excess = limit.map_or(0, |limit| size.saturating_sub(limit));
@@ -370,8 +425,9 @@ fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usi
         let below_start = end <= start;
         let too_many = excess > 0 && excess >= segment.size() && limit.is_some();
         let too_old = limit_ms >= 0 && {
-            let newest_ms = segment.newest_ms(now_ms, limit_ms, &config)?;
+            let newest_ms = segment.newest_ms(now_ms, limit_ms, config)?;
             now_ms.saturating_sub(newest_ms) > limit_ms
+                && (config.tiering.is_some() || !shared.dir().keeps_restored(newest_ms, now_ms))
         };
         if !(below_start || too_many || too_old) {
             return Ok(count);

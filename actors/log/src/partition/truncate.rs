@@ -46,11 +46,24 @@ impl LogWriter {
             let result = self.reset_to(&mut core, start.max(0), None);
             return self.check_truncation(result);
         }
+        self.assert_detached(&core);
         // The generation is odd in between, which makes concurrent reads retry. It must become even after an error too.
         self.shared.bump_generation();
         let result = self.cut(&mut core, offset);
         self.shared.bump_generation();
         self.check_truncation(result)
+    }
+
+    /// Asserts that nothing can write the removed offsets again. It runs before the generation becomes odd, so that a
+    /// panic leaves the log readable.
+    fn assert_detached(&self, core: &Core) {
+        let partition = &self.shared.partition;
+        assert!(core.staged.is_empty(), "{partition} would be truncated with staged batches");
+        let dir = self.shared.dir();
+        // During a replay, the quick check is true for every partition.
+        let is_journaled = dir.journal.may_have_entries(partition)
+            && dir.journal.logs().iter().any(|(other, _)| other == partition);
+        assert!(!is_journaled, "a replay of the journal would undo the truncation of {partition}");
     }
 
     /// A partly truncated log is unusable. A disk error takes its directory offline, and a lack of file descriptors
@@ -270,6 +283,7 @@ impl LogWriter {
     }
 
     fn reset_to(&self, core: &mut Core, offset: Offset, head: Option<&LogHead>) -> Result<Offset> {
+        self.assert_detached(core);
         self.shared.bump_generation();
         let result = self.replace_all(core, offset, head);
         self.shared.bump_generation();

@@ -92,3 +92,35 @@ fn a_log_whose_recovery_needs_space_is_loaded_later_or_can_be_deleted() {
         assert_eq!(create().unwrap().view().log_end(), if is_deleted { 0 } else { 100 });
     }
 }
+
+#[test]
+fn new_logs_avoid_a_full_directory_until_it_has_space() {
+    let disk = SimDisk::new(clock());
+    let (manager, _) = journal::open_dirs(&disk, &["/a", "/b"], 0, 1).unwrap();
+    let create = |index| manager.create(&journal::name(index), TOPIC_ID, LogConfig::default());
+    let first = manager.directories().next().unwrap();
+    first.ran_out.store(true, std::sync::atomic::Ordering::Relaxed);
+    for index in 0..2 {
+        assert_eq!(create(index).unwrap().directory().path(), Path::new("/b"));
+    }
+    manager.refresh_space();
+    assert_eq!(create(2).unwrap().directory().path(), Path::new("/a"));
+}
+
+#[test]
+fn restored_records_stay_for_a_day_unless_the_disk_is_full() {
+    for is_full in [false, true] {
+        let bed = Bed::simulated();
+        let log = bed.create(LogConfig { retention_ms: 1, ..LogConfig::default() });
+        let mut writer = log.take_lease(lease(1)).unwrap();
+        append(&mut writer, batch(3));
+        let recovered_ms = clock().now_ms() + 60_000;
+        bed.manager().keep_restored(recovered_ms);
+        log.directory().ran_out.store(is_full, std::sync::atomic::Ordering::Relaxed);
+        let mut start_after = |ms: i64| {
+            writer.apply_retention(recovered_ms + ms, Duration::ZERO, 3).unwrap().log_start
+        };
+        assert_eq!(start_after(RECOVERY_GRACE_MS - 1), if is_full { 3 } else { 0 });
+        assert_eq!(start_after(RECOVERY_GRACE_MS), 3);
+    }
+}

@@ -19,7 +19,7 @@ pub(super) fn name(index: i32) -> TopicPartition {
     TopicPartition::new("orders", index)
 }
 
-fn open_dirs(
+pub(super) fn open_dirs(
     disk: &SimDisk,
     dirs: &[&str],
     journal_bytes: u64,
@@ -353,12 +353,66 @@ fn entries_after_lost_bytes_are_replayed_and_the_loss_is_reported() {
 }
 
 #[test]
-fn a_directory_with_a_journal_cannot_be_adopted() {
+fn an_import_has_the_records_that_only_the_journal_has() {
     let mut node = Node::new(2, 1 << 20);
     node.round(10).unwrap();
     node.disk.power_cut_losing_all();
     let disk: SharedDisk = Arc::new(node.disk.clone());
-    let source = LogSource::find(&disk, Path::new(DIR)).unwrap().remove(0);
-    let error = source.check(&disk, &mut |_| ()).unwrap_err();
-    assert!(matches!(error, LogError::JournalNotReplayed { .. }), "{error}");
+    let folder = Path::new(DIR).join("orders-1");
+    let batches = |disk: &SharedDisk| {
+        let mut count = 0;
+        let mut visit = |one: Dumped| count += usize::from(matches!(one, Dumped::Batch { .. }));
+        crate::dump(disk, &folder, &mut |_| (), &mut visit).unwrap();
+        count
+    };
+    for (path, target, moves) in [(Path::new(DIR), "/copy", false), (&*folder, "/moved", true)] {
+        let source = LogSource::find(&disk, path).unwrap().pop().unwrap();
+        let report = source.check(&disk, &mut |_| ()).unwrap();
+        assert!(!source.has_damaged_journal());
+        assert_eq!(batches(&source.journal(&disk).unwrap().overlay(&disk, &folder).unwrap()), 2);
+        assert_eq!(batches(&disk), 1, "the source is unchanged");
+        let (manager, _) = open_dirs(&node.disk, &[target], 0, 2).unwrap();
+        let adoption = Adoption { source, report, partition: name(1), topic_id: TOPIC_ID, moves };
+        let log = manager.adopt(&adoption, &mut |_| ()).unwrap().log;
+        assert_eq!(read_from(&log.reader(), 0), [(0, 1), (1, 1)]);
+    }
+}
+
+#[test]
+fn an_import_reports_a_damaged_journal_and_bytes_that_are_lost_before_its_entries() {
+    let mut node = Node::new(2, 1 << 20);
+    node.round(10).unwrap();
+    node.disk.power_cut_losing_all();
+    let disk: SharedDisk = Arc::new(node.disk.clone());
+    let find = |index: usize| LogSource::find(&disk, Path::new(DIR)).unwrap().remove(index);
+    let segment = Path::new(DIR).join("orders-1/00000000000000000000.log");
+    disk.open(&segment, OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
+    let error = find(1).check(&disk, &mut |_| ()).unwrap_err();
+    assert!(matches!(error, LogError::Corrupt { .. }), "{error}");
+
+    disk.remove_file(&Path::new(DIR).join("odeon-journal-0")).unwrap();
+    let source = find(0);
+    source.check(&disk, &mut |_| ()).unwrap();
+    assert!(source.has_damaged_journal());
+}
+
+#[test]
+fn a_directory_that_has_vanished_accepts_no_writes() {
+    for removed in [DIR, "/data/orders-1"] {
+        let mut node = Node::new(2, 1 << 20);
+        node.manager.fail_vanished(0);
+        node.round(10).unwrap();
+        node.disk.remove_dir_all(Path::new(removed)).unwrap();
+        node.manager.fail_vanished(1);
+        let error = node.round(10).unwrap_err();
+        assert!(matches!(error, LogError::Offline { .. }), "{error}");
+    }
+}
+
+#[test]
+fn a_failed_lookup_does_not_count_as_a_vanished_directory() {
+    let node = Node::new(1, 0);
+    node.disk.fail(DiskFault::next(DiskOp::Open));
+    assert!(!node.manager.has_vanished(Path::new("/unknown")));
+    assert!(node.manager.has_vanished(Path::new("/unknown")));
 }

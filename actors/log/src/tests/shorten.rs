@@ -88,6 +88,20 @@ fn retention_stops_at_the_high_watermark() {
 }
 
 #[test]
+fn retention_keeps_a_segment_that_a_truncation_has_reopened_since_its_decision() {
+    let bed = Bed::new();
+    let (log, mut writer) = three_segments(&bed, LogConfig::default());
+    writer.delete_records(10, 30).unwrap();
+    let due = log.shared.segments()[0].clone();
+    assert_eq!(writer.truncate_to(0).unwrap(), 0);
+    append(&mut writer, batch(3));
+    assert!(!writer.retire(due.clone(), NOW).unwrap());
+    assert!(writer.roll().unwrap());
+    assert!(!writer.retire(due, NOW).unwrap());
+    assert_eq!(read_from(&log.reader(), 0), [(0, 3)]);
+}
+
+#[test]
 fn retention_by_size_removes_the_oldest_segments() {
     let bed = Bed::new();
     let (log, mut writer) = three_segments(&bed, LogConfig::default());

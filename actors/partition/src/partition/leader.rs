@@ -17,6 +17,7 @@
 //! one write covers them all. Likewise, one sync covers all writes made during the previous sync.
 
 mod actor;
+mod hand_over;
 mod handle;
 mod lost;
 mod message;
@@ -33,6 +34,7 @@ use odeon_kernel::Slot;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 
 pub use actor::{Archived, LeaderArguments};
+pub use hand_over::HandOver;
 pub use handle::LeaderHandle;
 pub use message::{Acks, AppendError, Appended, LeaderStatus, Origin};
 pub use mirror::MirrorWrite;
@@ -44,8 +46,7 @@ pub use restarts::Restarts;
 /// that a partition on a broken disk does not stop the others. It resigns after several restarts in a minute.
 pub fn child(mut arguments: LeaderArguments) -> (ChildSpec, LeaderHandle) {
     let slot = Slot::new(arguments.clock.clone());
-    let handle =
-        LeaderHandle::new(slot.clone(), arguments.settings.clone(), arguments.batcher.clone());
+    let handle = LeaderHandle::new(slot.clone(), &arguments);
     arguments.handle = Some(handle.clone());
     let name = format!("{}-{}", arguments.view.topic, arguments.view.partition);
     let spec = ChildSpec::actor(name, Restart::Permanent, &slot, move || {

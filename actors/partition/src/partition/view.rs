@@ -46,6 +46,7 @@ pub struct PartitionView {
     epoch_start: AtomicI64,
     leader_starts: AtomicU64,
     high_watermark: AtomicI64,
+    handed_over_to: AtomicI64,
     /// Followers sync up to this offset even in `page-cache` mode.
     sync_to: AtomicI64,
     closed: AtomicBool,
@@ -89,6 +90,7 @@ impl PartitionView {
             epoch_start: AtomicI64::new(0),
             leader_starts: AtomicU64::new(0),
             high_watermark: AtomicI64::new(0),
+            handed_over_to: AtomicI64::new(0),
             sync_to: AtomicI64::new(0),
             closed: AtomicBool::new(false),
             is_alone: AtomicBool::new(false),
@@ -224,6 +226,19 @@ impl PartitionView {
 
     pub(crate) fn publish_under_min_isr(&self, is_short: bool) {
         self.is_short.store(is_short, Ordering::Relaxed);
+    }
+
+    pub(crate) fn publish_handed_over(&self, offset: Offset) {
+        self.handed_over_to.store(offset, Ordering::Release);
+        if offset > self.high_watermark.load(Ordering::Acquire) {
+            self.signal.notify();
+        }
+    }
+
+    /// The offset up to which the whole ISR has the log. It exceeds the high watermark only during a hand-over below
+    /// `min.insync.replicas`, and [`Self::signal`] is notified of that too.
+    pub fn handed_over_to(&self) -> Offset {
+        self.handed_over_to.load(Ordering::Acquire).max(self.high_watermark())
     }
 
     /// Whether the ISR is below `min.insync.replicas`, so that no record can be committed.

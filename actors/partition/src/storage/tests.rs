@@ -9,16 +9,11 @@ use odeon_model::{TopicPartition, Uuid};
 use super::*;
 use crate::test_logs::{DIR, manager, new_writer, stage};
 
-#[tokio::test]
-async fn a_deleted_log_is_removed_after_its_delay() {
-    let clock = SimClock::default();
-    let _time = clock.run_by_itself();
-    let clock: SharedClock = Arc::new(clock);
-    let disk = SimDisk::new(clock.clone());
-    let logs = manager(&disk, &clock);
+fn arguments(logs: &Arc<LogManager>, clock: &SharedClock) -> StorageArguments {
     let never = Duration::from_secs(1_000_000);
-    let arguments = StorageArguments {
+    StorageArguments {
         logs: logs.clone(),
+        metadata_dir: DIR.into(),
         routing: Arc::default(),
         retention_interval: never,
         checkpoint_interval: never,
@@ -26,7 +21,31 @@ async fn a_deleted_log_is_removed_after_its_delay() {
         scrub_progress: Arc::new(View::new(ScrubProgress::default())),
         blocking: Blocking::Inline,
         clock: clock.clone(),
-    };
+    }
+}
+
+#[tokio::test]
+async fn the_actor_fails_when_the_metadata_directory_or_the_last_log_directory_vanishes() {
+    let clock: SharedClock = Arc::new(SimClock::default());
+    let disk = SimDisk::new(clock.clone());
+    let mut arguments = arguments(&manager(&disk, &clock), &clock);
+    arguments.check_directories(0).await.unwrap();
+    arguments.metadata_dir = "/gone".into();
+    let error = arguments.check_directories(1).await.unwrap_err().to_string();
+    assert!(error.starts_with("the metadata directory /gone was removed"), "{error}");
+    disk.remove_dir_all(Path::new(DIR)).unwrap();
+    let error = arguments.check_directories(2).await.unwrap_err().to_string();
+    assert!(error.starts_with("all log directories have failed"), "{error}");
+}
+
+#[tokio::test]
+async fn a_deleted_log_is_removed_after_its_delay() {
+    let clock = SimClock::default();
+    let _time = clock.run_by_itself();
+    let clock: SharedClock = Arc::new(clock);
+    let disk = SimDisk::new(clock.clone());
+    let logs = manager(&disk, &clock);
+    let arguments = arguments(&logs, &clock);
     let slot = Slot::new(clock.clone());
     let storage = ChildSpec::actor("Storage", Restart::Permanent, &slot, move || {
         (Storage, arguments.clone())

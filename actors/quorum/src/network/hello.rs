@@ -91,7 +91,7 @@ fn hello_handler(hello: impl Fn() -> Reply + Send + Sync + 'static) -> Handler {
             Ok(Message::Replica(_) | Message::Ask(_)) => {
                 Reply::Refused("this node has not started yet".into())
             }
-            Err(why) => Reply::Refused(why),
+            Err(why) => Reply::Refused(why.to_string()),
         };
         // Encoding a reply cannot fail, and the caller would reject an empty one.
         Box::pin(std::future::ready(encode(&reply).unwrap_or_default()))

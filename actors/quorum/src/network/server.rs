@@ -9,6 +9,7 @@ use odeon_kernel::{locks, watch};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 
+use super::rejection::Rejection;
 use super::wire::{
     Ballot, Chunk, Inquiry, Message, Reply, Request, Standing, append_request, decode, encode,
 };
@@ -21,8 +22,6 @@ use crate::rollback::{RollbackGuard, enter_term};
 use crate::types::{ReplicaId, SnapshotMeta, StoredSnapshotMeta, StoredVote, Types};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
-
-const RESTARTED: &str = "this replica has restarted and has not caught up with the other voters";
 
 /// Responds to other replicas on behalf of one engine.
 pub(crate) struct Server {
@@ -81,39 +80,39 @@ impl Server {
         let reply = match self.reply(&bytes).await {
             Ok(reply) => reply,
             Err(why) => {
-                tracing::debug!(why, "rejected a metadata quorum message");
-                Reply::Refused(why)
+                tracing::debug!(%why, "rejected a metadata quorum message");
+                Reply::Refused(why.to_string())
             }
         };
         // Encoding a reply cannot fail, and the caller would reject an empty one.
         encode(&reply).unwrap_or_default()
     }
 
-    async fn reply(&self, bytes: &[u8]) -> Result<Reply, String> {
+    async fn reply(&self, bytes: &[u8]) -> Result<Reply, Rejection> {
         let envelope = match decode(bytes)? {
             Message::Replica(envelope) => envelope,
             Message::Hello => return Ok(Reply::Standing(self.standing())),
             Message::Ask(inquiry) => return self.asked(inquiry).await,
         };
         if envelope.cluster_id != *self.cluster_id {
-            return Err(format!("this is cluster {}", self.cluster_id));
+            return Err(Rejection::OtherCluster(self.cluster_id.clone()));
         }
         if envelope.to != self.own {
-            return Err(format!("this is replica {}, not {}", self.own, envelope.to));
+            return Err(Rejection::OtherReplica { own: self.own, addressed: envelope.to });
         }
         match envelope.request {
             Request::Append { .. } | Request::Snapshot(_) if !self.guard.may_follow() => {
                 self.leader_contact.note(envelope.from.node_id, self.clock.monotonic());
-                Err(RESTARTED.into())
+                Err(Rejection::Restarted)
             }
             Request::Transfer { to, .. } if to == self.own && !self.guard.may_stand() => {
-                Err(RESTARTED.into())
+                Err(Rejection::Restarted)
             }
             Request::Append { vote, prev, entries, commit } => {
                 let rpc = append_request(vote, prev, entries, commit)?;
                 self.check_history(&rpc)?;
                 let response = self.raft.append_entries(rpc).await;
-                let reply = Reply::Appended(response.map_err(text)?.into());
+                let reply = Reply::Appended(response?.into());
                 self.leader_contact.note(envelope.from.node_id, self.clock.monotonic());
                 Ok(reply)
             }
@@ -121,21 +120,21 @@ impl Server {
             Request::PreVote(ballot) => {
                 // Always gets a response, because restarted replicas query each other with it.
                 let may_support = self.guard.may_support(ballot.last.map(Into::into));
-                let mut response = self.raft.pre_vote(ballot.into()).await.map_err(text)?;
+                let mut response = self.raft.pre_vote(ballot.into()).await?;
                 response.vote_granted &= may_support;
                 Ok(response.into())
             }
             Request::Snapshot(chunk) => self.snapshot(envelope.from, chunk).await,
             Request::Transfer { vote, to, last } => {
                 let rpc = TransferLeaderRequest::new(vote.into(), to, last.map(Into::into));
-                let response = self.raft.handle_transfer_leader(rpc).await.map_err(text)?;
+                let response = self.raft.handle_transfer_leader(rpc).await?;
                 Ok(Reply::Transferred { accepted: response.is_ok() })
             }
         }
     }
 
     /// Fails the replica if the leader has replaced an entry that was applied here. The engine would not notice.
-    fn check_history(&self, rpc: &AppendEntriesRequest<Types>) -> Result<(), String> {
+    fn check_history(&self, rpc: &AppendEntriesRequest<Types>) -> Result<(), Rejection> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let is_current = rpc.vote.leader_id.term >= metrics.current_term;
@@ -147,32 +146,28 @@ impl Server {
         let Some(replaced) = ids.find(|id| id.index <= applied.index && *id > applied) else {
             return Ok(());
         };
-        let why = format!(
-            "the metadata quorum has lost committed entries, at least {} to {}, as after restoring a voter from an \
-             older copy. To accept the loss, move this node's __cluster_metadata-0 away and restart it",
-            replaced.index, applied.index
-        );
-        self.failed.send_replace(Some(why.clone()));
+        let why = Rejection::LostEntries { first: replaced.index, last: applied.index };
+        self.failed.send_replace(Some(why.to_string()));
         Err(why)
     }
 
-    async fn vote(&self, ballot: Ballot) -> Result<Reply, String> {
+    async fn vote(&self, ballot: Ballot) -> Result<Reply, Rejection> {
         if !self.guard.may_support(ballot.last.map(Into::into)) {
-            return Err(RESTARTED.into());
+            return Err(Rejection::Restarted);
         }
         let (term, is_transfer) = (ballot.vote.term, ballot.transfer);
-        let response = self.raft.vote(ballot.into()).await.map_err(text)?;
+        let response = self.raft.vote(ballot.into()).await?;
         if is_transfer && response.vote.leader_id.term < term {
             // The engine ignores the term of a candidate with a shorter log, and a transfer has no pre-vote. This
             // replica would then stand in the same term, in which that candidate has already voted for itself.
-            enter_term(&self.raft, term).await.map_err(text)?;
+            enter_term(&self.raft, term).await?;
         }
         Ok(response.into())
     }
 
-    async fn asked(&self, inquiry: Inquiry) -> Result<Reply, String> {
+    async fn asked(&self, inquiry: Inquiry) -> Result<Reply, Rejection> {
         if inquiry.cluster_id != *self.cluster_id {
-            return Err(format!("this is cluster {}", self.cluster_id));
+            return Err(Rejection::OtherCluster(self.cluster_id.clone()));
         }
         Ok(Reply::Answer(self.members.answer(inquiry.question).await))
     }
@@ -199,27 +194,27 @@ impl Server {
         locks::lock(&self.incoming)
     }
 
-    async fn snapshot(&self, from: ReplicaId, chunk: Chunk) -> Result<Reply, String> {
+    async fn snapshot(&self, from: ReplicaId, chunk: Chunk) -> Result<Reply, Rejection> {
         let vote = chunk.vote;
         let whole = self.add(from, chunk)?;
         let incoming = match whole {
             Ok(incoming) => incoming,
             Err(offset) => return Ok(Reply::Wanted { offset }),
         };
-        let meta = SnapshotMeta::try_from(incoming.meta)?;
+        let meta = SnapshotMeta::try_from(incoming.meta).map_err(Rejection::Invalid)?;
         let snapshot = Snapshot { meta, snapshot: Bytes::from(incoming.data) };
         let installed = self.raft.install_full_snapshot(vote.into(), snapshot).await;
-        installed.map(|reply| Reply::Installed { vote: reply.vote.into() }).map_err(text)
+        Ok(Reply::Installed { vote: installed?.vote.into() })
     }
 
     /// Returns the snapshot after its last chunk, and before that the next expected offset.
-    fn add(&self, from: ReplicaId, chunk: Chunk) -> Result<Result<Incoming, u64>, String> {
+    fn add(&self, from: ReplicaId, chunk: Chunk) -> Result<Result<Incoming, u64>, Rejection> {
         let Chunk { vote, meta, offset, total, data } = chunk;
         if total > self.max_snapshot_bytes {
-            return Err(format!("a snapshot of {total} bytes is too large"));
+            return Err(Rejection::SnapshotTooLarge(total));
         }
         if offset.checked_add(data.len() as u64).is_none_or(|end| end > total) {
-            return Err("a chunk extends past the end of its snapshot".into());
+            return Err(Rejection::ChunkPastEnd);
         }
         let mut slot = self.incoming();
         let same = slot.as_ref().is_some_and(|incoming| {
@@ -244,8 +239,4 @@ impl Server {
         }
         Ok(slot.take().ok_or(0))
     }
-}
-
-fn text(error: impl ToString) -> String {
-    error.to_string()
 }

@@ -1,6 +1,7 @@
 //! The quorum's messages, which are encoded as MessagePack maps. Variant names are part of the encoding.
 
 use bytes::Bytes;
+use odeon_mesh::CodecError;
 use odeon_model::Uuid;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -8,6 +9,7 @@ use openraft::raft::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::rejection::Rejection;
 use crate::bootstrap::Presence;
 use crate::members::MemberError;
 use crate::role::QuorumStatus;
@@ -171,13 +173,13 @@ pub(super) enum AppendReply {
     HigherVote(StoredVote),
 }
 
-pub(super) fn encode(message: &impl Serialize) -> Result<Bytes, String> {
-    odeon_mesh::encode(message, MAX_MESSAGE_BYTES).map_err(|error| error.to_string())
+pub(super) fn encode(message: &impl Serialize) -> Result<Bytes, CodecError> {
+    odeon_mesh::encode(message, MAX_MESSAGE_BYTES)
 }
 
 /// Fails if the message is malformed or too large.
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    odeon_mesh::decode(bytes, MAX_MESSAGE_BYTES).map_err(|error| error.to_string())
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    odeon_mesh::decode(bytes, MAX_MESSAGE_BYTES)
 }
 
 impl From<AppendEntriesRequest<Types>> for Request {
@@ -196,16 +198,20 @@ pub(super) fn append_request(
     prev: Option<StoredLogId>,
     entries: Vec<StoredEntry>,
     commit: Option<StoredLogId>,
-) -> Result<AppendEntriesRequest<Types>, String> {
+) -> Result<AppendEntriesRequest<Types>, Rejection> {
     // The log accepts only consecutive entries, so the sender is not trusted with that.
     let mut expected = prev.map(|prev| prev.index.saturating_add(1));
     for entry in &entries {
         if expected.is_some_and(|expected| expected != entry.log_id.index) {
-            return Err(format!("entry {} is out of order", entry.log_id.index));
+            return Err(Rejection::EntryOutOfOrder(entry.log_id.index));
         }
         expected = Some(entry.log_id.index.saturating_add(1));
     }
-    let entries = entries.into_iter().map(StoredEntry::into_entry).collect::<Result<_, _>>()?;
+    let entries = entries
+        .into_iter()
+        .map(StoredEntry::into_entry)
+        .collect::<Result<_, _>>()
+        .map_err(Rejection::Invalid)?;
     Ok(AppendEntriesRequest {
         vote: vote.into(),
         prev_log_id: prev.map(Into::into),

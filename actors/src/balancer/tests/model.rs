@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use odeon_metadata::{ConfigResourceType, MetadataImage, NO_LEADER};
 use odeon_model::config::{BrokerLayers, ConfigMap, REMOTE_OWNER};
+use odeon_model::goal::Goal;
 use odeon_model::{BalancerStatus, NodeId, Uuid};
 use odeon_schema::metadata::{ConfigRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
@@ -13,7 +14,8 @@ use crate::balancer::settings::Settings;
 use crate::balancer::state::{Inputs, State};
 use crate::balancer::survey::{Replica, Survey};
 use crate::balancer_moves::{Move, Reason, Step};
-use crate::restrictions::{Condition, Restrictions};
+use crate::goals::{self, Terms};
+use crate::restrictions::{Condition, DECOMMISSIONED_NODES, Restrictions};
 
 const TOPIC: Uuid = Uuid([7; 16]);
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -44,6 +46,8 @@ pub(super) struct Partition {
     /// The reassignment in progress, and how much it has copied.
     pub(super) moving: Option<(NodeId, NodeId, u64)>,
     pub(super) record: Option<Move>,
+    /// The goal that started the last reassignment.
+    pub(super) goal: Option<u64>,
     pub(super) is_stuck: bool,
     pub(super) has_loss: bool,
     /// A live replica that is out of sync.
@@ -63,6 +67,8 @@ pub(super) struct Model {
     /// The number of all requests.
     pub(super) requests: usize,
     pub(super) settings: ConfigMap,
+    pub(super) goals: Vec<Goal>,
+    pub(super) ignores_requests: bool,
     state: State,
     now: Duration,
 }
@@ -83,6 +89,8 @@ impl Model {
             started: Vec::new(),
             requests: 0,
             settings: ConfigMap::new(),
+            goals: Vec::new(),
+            ignores_requests: false,
             state: State::new(Duration::ZERO),
             now: Duration::ZERO,
         };
@@ -93,6 +101,18 @@ impl Model {
 
     pub(super) fn set(&mut self, name: &str, value: &str) {
         self.settings.insert(format!("odeon.balancer.{name}"), value.to_owned());
+    }
+
+    /// Stores a goal as the controller does.
+    pub(super) fn pursue(&mut self, goal: Goal) {
+        if let Goal::Drain(node) | Goal::Decommission(node) = &goal {
+            let is_drain = matches!(goal, Goal::Drain(_));
+            let setting =
+                if is_drain { BalancerStatus::EXCLUDED_NODES } else { DECOMMISSIONED_NODES };
+            let list = self.settings.entry(setting.to_owned()).or_default();
+            *list = format!("{list},{node}").trim_start_matches(',').to_owned();
+        }
+        self.goals.push(goal);
     }
 
     /// Adds the broker if it is new.
@@ -168,6 +188,9 @@ impl Model {
             ..Default::default()
         };
         image.apply(&tiered.into());
+        for goal in &self.goals {
+            image.apply(&goals::record(goal, None).into());
+        }
         for (index, one) in (0..).zip(&self.partitions) {
             let isr = self.isr(one);
             let adding = Vec::from_iter(one.moving.map(|(_, to, _)| to));
@@ -182,6 +205,9 @@ impl Model {
                 ..Default::default()
             };
             image.apply(&partition.into());
+            if one.moving.is_some() && one.goal.is_some() {
+                image.apply(&Terms { rate: None, goal: one.goal }.record((TOPIC, index)).into());
+            }
             // This is the stored form, which later releases must read.
             if let Some(Move { reason, from, to }) = one.record {
                 let record = ConfigRecord {
@@ -237,8 +263,12 @@ impl Model {
                 now: self.now,
             };
             let decision = self.state.decide(&inputs);
+            self.goals.retain(|goal| !decision.reached.contains(goal));
             self.status = decision.status;
             self.requests += decision.requests.len();
+            if self.ignores_requests {
+                continue;
+            }
             for request in decision.requests {
                 self.apply(request.key.1 as usize, request.step, &inputs.settings);
             }
@@ -276,6 +306,27 @@ impl Model {
                 );
                 one.moving = None;
             }
+            Step::Assign(goal, new) => {
+                let added =
+                    Vec::from_iter(new.iter().copied().filter(|id| !one.replicas.contains(id)));
+                let removed =
+                    Vec::from_iter(one.replicas.iter().copied().filter(|id| !new.contains(id)));
+                assert!(
+                    added
+                        .iter()
+                        .all(|id| !self.brokers[id].is_down && !settings.excluded.contains(id))
+                );
+                assert_eq!(BTreeSet::from_iter(&new).len(), new.len());
+                one.goal = Some(goals::id(&goal));
+                one.moving = None;
+                // Only the replacement of one replica takes time here.
+                match (&removed[..], &added[..]) {
+                    (&[from], &[to]) => one.moving = Some((from, to, 0)),
+                    _ => one.replicas = new,
+                }
+            }
+            Step::Revert => assert!(one.goal.is_some() && one.moving.take().is_some()),
+            Step::Elect => panic!("the first in-sync replica of {one:?} leads already"),
             Step::Prefer(node) => {
                 assert!(
                     one.moving.is_none()
@@ -291,6 +342,7 @@ impl Model {
                         && !one.replicas.contains(&new.to)
                 );
                 one.moving = Some((new.from, new.to, 0));
+                one.goal = None;
                 one.record = Some(new);
                 self.started.push((index, new));
                 self.check_start(index, new, settings);
@@ -315,7 +367,8 @@ impl Model {
             "{new:?} fills {target:?}"
         );
         if new.reason == Reason::Repair {
-            assert!(!self.isr(one).contains(&new.from) && !self.isr(one).is_empty());
+            assert!(!self.isr(one).contains(&new.from) || one.replicas.len() == 1);
+            assert!(!self.isr(one).is_empty());
         } else {
             let after = one.replicas.iter().map(|id| if *id == new.from { new.to } else { *id });
             assert!(self.racks(&Vec::from_iter(after)) >= self.racks(&one.replicas));

@@ -144,3 +144,15 @@ fn an_operators_reassignment_is_reported_while_it_does_not_advance() {
         assert_eq!((model.status.problems.len(), model.requests), (0, 0));
     }
 }
+
+#[test]
+fn an_only_replica_leaves_a_full_disk_in_repair_mode() {
+    let mut model = Model::new("repair", 3, 1);
+    model.set("repair.after.ms", "0");
+    model.partitions[0].replicas = vec![1];
+    model.broker(1).other_files = 920;
+    assert_still(&mut model, 3);
+    model.broker(1).other_files = 990;
+    model.run(5);
+    assert_eq!(model.partitions[0].replicas, [2]);
+}

@@ -75,6 +75,7 @@ impl BrokerState {
             changer: arguments.changer.clone(),
             handle: None,
             restarts: Arc::default(),
+            hand_over: leader::HandOver::default(),
             rejected: arguments.routing.rejected().clone(),
             lag_max: Duration::from_millis(u64::try_from(lag_max_ms).unwrap_or(0)),
             config,
@@ -87,7 +88,14 @@ impl BrokerState {
         });
         self.start(which, spec).await?;
         let route = Route { leader, view };
-        arguments.routing.insert(route.clone());
+        {
+            // With this lock, a stop either finds the route, or holds its writes from the first one.
+            let is_stopping = arguments.stopping.borrow();
+            if *is_stopping {
+                route.leader.begin_hand_over();
+            }
+            arguments.routing.insert(route.clone());
+        }
         arguments.coordinators.lead(&route, &self.summaries).await;
         Ok(())
     }

@@ -79,7 +79,12 @@ impl BrokerState {
     /// Stops a replica, and deletes its log or sets it aside. If the replica has moved, its partition's leader first
     /// gets the losses that no operator has accepted.
     pub(super) async fn remove(&self, image: &MetadataImage, which: &Which, keeps_files: bool) {
-        let (arguments, name) = (&self.arguments, which.name());
+        let arguments = &self.arguments;
+        let name = which.name();
+        assert!(
+            is_stray(arguments.node_id, image, &name, which.topic_id),
+            "the replica of {name} would be removed, although the metadata assigns it to this broker"
+        );
         self.removing.is_bookmark_due.store(true, Ordering::Relaxed);
         let has_moved = |log: &Log| {
             let partition = image.partition(&which.topic, which.partition);

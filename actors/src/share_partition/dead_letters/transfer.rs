@@ -17,6 +17,7 @@ use odeon_records::{ValidationRules, validate};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
+use super::error::{ReceiveError, SendError};
 use crate::partition::{Acks, Origin};
 use crate::share_partition::ShareContext;
 
@@ -58,10 +59,11 @@ impl Transfer {
             move |from, piece: Piece| {
                 let transfer = weak.upgrade();
                 async move {
-                    match transfer {
+                    let received = match transfer {
                         Some(transfer) => transfer.receive(from, piece).await,
-                        None => Err("the node has stopped".to_owned()),
-                    }
+                        None => Err(ReceiveError::Stopped),
+                    };
+                    received.map_err(|error| error.to_string())
                 }
             },
         );
@@ -74,9 +76,9 @@ impl Transfer {
         topic: &TopicImage,
         partition: PartitionId,
         batch: Bytes,
-    ) -> Result<(), String> {
+    ) -> Result<(), SendError> {
         let leader = topic.partition(partition).map(|partition| partition.leader);
-        let leader = leader.filter(|leader| *leader >= 0).ok_or("the partition has no leader")?;
+        let leader = leader.filter(|leader| *leader >= 0).ok_or(SendError::NoLeader)?;
         let _permit = match batch.len() > PIECE_BYTES {
             true => Some(self.sending_pieces.acquire().await),
             false => None,
@@ -93,17 +95,15 @@ impl Transfer {
                 DEADLINE,
                 MAX_MESSAGE_BYTES,
             );
-            call.await.map_err(|error| error.to_string())?;
+            call.await?;
         }
         Ok(())
     }
 
-    async fn receive(&self, from: NodeId, piece: Piece) -> Result<(), String> {
+    async fn receive(&self, from: NodeId, piece: Piece) -> Result<(), ReceiveError> {
         let node = &self.node;
-        let route = node
-            .routing
-            .get(piece.topic_id, piece.partition)
-            .ok_or("the partition's leader has changed")?;
+        let route =
+            node.routing.get(piece.topic_id, piece.partition).ok_or(ReceiveError::NotLeader)?;
         // A record may be a dead letter precisely because it has no valid schema.
         let rules = ValidationRules {
             schema_validation: [None, None],
@@ -114,13 +114,17 @@ impl Transfer {
         };
         let batch = node.blocking.run(move || validate(batch, &rules)).await;
         let batch = batch.map_err(|mut error| {
-            error.record_errors.pop().map_or(error.message, |(_, cause)| cause)
+            ReceiveError::Invalid(
+                error.record_errors.pop().map_or(error.message, |(_, cause)| cause),
+            )
         })?;
         match timeout(&*node.clock, DEADLINE, route.leader.append(batch, Acks::All, Origin::Client))
             .await
         {
-            Ok(Ok(appended)) => appended.map(drop).map_err(|error| error.code.name().to_owned()),
-            _ => Err("the partition's leader did not acknowledge the batch".to_owned()),
+            Ok(Ok(appended)) => {
+                appended.map(drop).map_err(|error| ReceiveError::Rejected(error.code))
+            }
+            _ => Err(ReceiveError::Unacknowledged),
         }
     }
 
@@ -130,7 +134,7 @@ impl Transfer {
         from: NodeId,
         piece: Piece,
         max_bytes: usize,
-    ) -> Result<Option<Bytes>, String> {
+    ) -> Result<Option<Bytes>, ReceiveError> {
         if piece.position == 0 && piece.is_last {
             return Ok(Some(piece.bytes));
         }
@@ -139,7 +143,7 @@ impl Transfer {
         batch.truncate(piece.position);
         batch.extend_from_slice(&piece.bytes);
         if batch.len() > max_bytes {
-            return Err("the batch exceeds max.message.bytes".to_owned());
+            return Err(ReceiveError::TooLarge);
         }
         if piece.is_last {
             return Ok(Some(batch.into()));

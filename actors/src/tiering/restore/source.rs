@@ -98,6 +98,13 @@ impl Source<'_> {
         if let Some(writer) = self.writer.filter(|writer| take_over && manifest.owner != *writer) {
             if manifest.segments != newest.segments && (is_shortened || self.wants_set_aside) {
                 remote.set_aside(&newest, &manifest, manifest.next_offset()).await?;
+            } else {
+                // The next sweep deletes the objects that neither the manifest nor a branch lists.
+                let dropped = newest.segments.strip_suffix(manifest.segments.as_slice());
+                assert!(
+                    dropped.is_some_and(|dropped| dropped.iter().all(|one| one.attempt == GAP)),
+                    "a take-over would drop segments of partition {index} without setting them aside"
+                );
             }
             manifest.owner = writer;
             manifest.leader_epoch = if self.exists { TAKEN_OVER } else { latest_epoch(&manifest) };

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use crate::tiering::span::Span;
 use crate::tiering::{
-    Block, Manifest, RemoteSegment, SegmentMeta, TopicFile, envelope, fuzz_objects,
+    Block, FormatError, Manifest, RemoteSegment, SegmentMeta, TopicFile, envelope, fuzz_objects,
 };
 
 const SEGMENT: RemoteSegment = RemoteSegment {
@@ -81,10 +81,11 @@ fn a_gap_an_overlap_and_a_later_version_are_rejected() {
     for base_offset in [99, 101] {
         let segments = vec![SEGMENT, RemoteSegment { base_offset, end_offset: 200, ..SEGMENT }];
         let manifest = Manifest { segments, ..Manifest::default() };
-        assert!(Manifest::decode(&manifest.encode()).unwrap_err().contains("gap"));
+        let expected = FormatError::Invalid("its segments have a gap or overlap");
+        assert_eq!(Manifest::decode(&manifest.encode()), Err(expected));
     }
     let later = TOPIC.replace("\"version\":1", "\"version\":2");
-    assert!(TopicFile::decode(later.as_bytes()).unwrap_err().contains("version 2"));
+    assert_eq!(TopicFile::decode(later.as_bytes()), Err(FormatError::Version(2)));
 }
 
 fn batch_at(offset: i64) -> Vec<u8> {

@@ -5,7 +5,7 @@ use odeon_model::Uuid;
 use odeon_model::config::Tiering;
 use proptest::prelude::*;
 
-use crate::tiering::plan::{LocalLog, log_start, uploads};
+use crate::tiering::plan::{LocalLog, assert_successor, log_start, uploads};
 use crate::tiering::{Manifest, RemoteSegment};
 
 /// Returns a log that ends at offset 100, and has segments of `size` records from `local_start` on.
@@ -91,4 +91,40 @@ fn a_stable_segment_is_due_when_it_reaches_either_lag() {
     assert_eq!(due(&log), [20, 30, 40]);
     log.tiering.is_copy_disabled = true;
     assert!(due(&log).is_empty());
+}
+
+/// Replaces a manifest of the offsets 0 to 19, for a log that starts at 10 and is stable up to 30.
+fn replace_manifest(start: i64, bases: &[i64]) {
+    let manifest = |start: i64, bases: &[i64]| {
+        let segment = |base: &i64| RemoteSegment {
+            base_offset: *base,
+            end_offset: base + 10,
+            ..RemoteSegment::default()
+        };
+        Manifest {
+            log_start: start,
+            segments: bases.iter().map(segment).collect(),
+            ..Manifest::default()
+        }
+    };
+    let local = LocalLog { log_start: 10, last_stable_offset: 30, ..log(20, 10) };
+    assert_successor(&manifest(0, &[0, 10]), &manifest(start, bases), &local);
+}
+
+#[test]
+#[should_panic(expected = "from 0 to 20, but the log starts at 10")]
+fn a_manifest_that_starts_after_its_log_panics() {
+    replace_manifest(20, &[20]);
+}
+
+#[test]
+#[should_panic(expected = "would drop a segment")]
+fn a_manifest_that_drops_a_needed_segment_panics() {
+    replace_manifest(10, &[]);
+}
+
+#[test]
+#[should_panic(expected = "after the last stable offset 30")]
+fn a_manifest_that_adds_unstable_records_panics() {
+    replace_manifest(10, &[10, 20, 30]);
 }

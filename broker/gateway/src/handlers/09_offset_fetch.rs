@@ -17,6 +17,7 @@ use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use odeon_actors::group::message::{FetchRequest, FetchedPartition, FetchedTopic, TopicPartitions};
+use odeon_actors::recovered_offsets;
 use odeon_model::{ErrorCode, Uuid};
 use odeon_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
@@ -113,7 +114,7 @@ async fn find(
     let coordinator = groups::coordinator(context, Operation::Describe, &from.group_id)?;
     let image = context.node().image.get();
     let Some(asked) = asked else {
-        let mut found = coordinator.fetch(from).await?;
+        let mut found = recovered_offsets::fetch(context.node(), &coordinator, from).await?;
         found.retain(|topic| context.shows_topic(&topic.topic));
         if context.api_version >= 10 {
             found.retain_mut(|topic| {
@@ -135,7 +136,8 @@ async fn find(
             Ok((topic, _)) => wanted.push(TopicPartitions { topic, topic_id: id, partitions }),
         }
     }
-    let found = coordinator.fetch(FetchRequest { topics: Some(wanted), ..from }).await?;
+    let request = FetchRequest { topics: Some(wanted), ..from };
+    let found = recovered_offsets::fetch(context.node(), &coordinator, request).await?;
     answers.extend(found);
     Ok(answers)
 }

@@ -5,12 +5,14 @@
 //! | 0 | the oldest served (KIP-455) |
 //! | 1 | whether the replication factor may change (KIP-860) |
 //!
-//! Deviations: none known.
+//! Deviations: the tagged field [`tags::GOALS`] carries Odeon's goals and rates.
 
 use std::ops::RangeInclusive;
 
 use odeon_actors::controller::{Reassignment, Refusal};
-use odeon_model::ErrorCode;
+use odeon_model::goal::GoalRequest;
+use odeon_model::{ErrorCode, tags};
+use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
@@ -25,6 +27,7 @@ use crate::response::brief;
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=1;
+const MAX_GOAL_BYTES: usize = 32 << 10;
 
 /// Starts or cancels reassignments. Each partition has its own result.
 pub async fn handle(
@@ -41,9 +44,35 @@ pub async fn handle(
         error_message: refusal.message.map(brief),
         ..response.clone()
     };
-    if !context.allows_cluster(Operation::Alter) {
+    let field = request.unknown_tagged_fields.iter().find(|field| field.tag == tags::GOALS);
+    let about_goals: Option<GoalRequest> = field
+        .filter(|field| field.value.len() <= MAX_GOAL_BYTES)
+        .and_then(|field| serde_json::from_slice(&field.value).ok());
+    let only_lists = about_goals == Some(GoalRequest::List);
+    if !context.allows_cluster(if only_lists { Operation::Describe } else { Operation::Alter }) {
         return failed(ErrorCode::ClusterAuthorizationFailed.into());
     }
+    let rate = match about_goals {
+        None if field.is_none() => None,
+        Some(change) if request.topics.is_empty() => {
+            return match Box::pin(audited::goals(context, change)).await {
+                Ok(goals) => {
+                    let value = serde_json::json!(goals).to_string().into();
+                    let unknown_tagged_fields = vec![RawTaggedField { tag: tags::GOALS, value }];
+                    AlterPartitionReassignmentsResponse {
+                        unknown_tagged_fields,
+                        ..response.clone()
+                    }
+                }
+                Err(refusal) => failed(refusal),
+            };
+        }
+        Some(GoalRequest::Throttle(rate)) => Some(rate),
+        _ => {
+            let message = format!("The goal is invalid, or exceeds {MAX_GOAL_BYTES} bytes.");
+            return failed(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
+    };
     let mut wanted = Vec::new();
     let mut shape = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
@@ -56,7 +85,7 @@ pub async fn handle(
         }));
     }
     let indexes: Vec<i32> = wanted.iter().map(|one| one.partition).collect();
-    let results = match audited::reassign(context, wanted, may_change).await {
+    let results = match audited::reassign(context, wanted, may_change, rate).await {
         Ok(results) => results,
         Err(refusal) => return failed(refusal),
     };

@@ -168,8 +168,16 @@ impl Node {
             return Box::pin(self.adopt_share_state(cluster, checked, topic.validate_only)).await;
         }
         let reports: Vec<SourceReport> = checked.iter().map(|(_, report)| report.clone()).collect();
-        let mut settings = self.settings_of(cluster, &topic, &reports).await;
+        let mut settings = self.settings_of(cluster, &topic, &reports).await?;
         for (source, report) in &checked {
+            if source.has_damaged_journal() {
+                settings.notes.push(format!(
+                    "the journal in {} is damaged, so {} may lack acknowledged records from offset {} on",
+                    source.root().display(),
+                    source.partition,
+                    report.log_end
+                ));
+            }
             if source.has_remote_records(report) {
                 settings.notes.push(format!(
                     "records of {} before offset {} are only in remote storage and are not imported",
@@ -220,19 +228,28 @@ impl Node {
         cluster: &SourceCluster,
         topic: &TopicAdoption,
         reports: &[SourceReport],
-    ) -> TopicSettings {
+    ) -> Result<TopicSettings, LogError> {
         let handle = &self.handle;
         // A coordinator's topic has the settings that this node's coordinator needs.
         if handle.internal_topic(&topic.name).is_some() {
-            return TopicSettings {
+            return Ok(TopicSettings {
                 configs: topic.configs.iter().cloned().collect(),
                 ..TopicSettings::default()
-            };
+            });
         }
-        let (disk, sources) = (self.disk.clone(), topic.sources.clone());
-        let oldest =
-            move || sources.iter().filter_map(|one| oldest_timestamp_ms(&disk, &one.folder)).min();
-        let oldest_ms = handle.blocking.run(oldest).await;
+        let disk = self.disk.clone();
+        let sources = topic.sources.clone();
+        let oldest = move || -> Result<Option<i64>, LogError> {
+            let mut times = Vec::new();
+            for source in &sources {
+                let disk = source.journal(&disk)?.overlay(&disk, &source.folder)?;
+                let path = source.folder.clone();
+                let failed = |source| LogError::Io { doing: "reading", path, source };
+                times.extend(oldest_timestamp_ms(&disk, &source.folder).map_err(failed)?);
+            }
+            Ok(times.into_iter().min())
+        };
+        let oldest_ms = handle.blocking.run(oldest).await?;
         let candidate = Candidate {
             sources: &topic.sources,
             given: &topic.configs,
@@ -244,7 +261,7 @@ impl Node {
             dynamic_default: &dynamic_default,
             ..BrokerLayers::of_statics(&handle.properties)
         };
-        cluster.settings(candidate, node)
+        Ok(cluster.settings(candidate, node))
     }
 }
 

@@ -128,6 +128,7 @@ pub(super) async fn start_tree(
     let application = Application::new(&parts.actors, &gateway, &node_alive);
     let connect = connect.map(|prepared| NodeWorker::new(prepared, &gateway, node_alive.clone()));
     super::limits::monitor(&gateway, connect.as_ref().map(|one| one.worker.clone()), node_alive);
+    odeon_actors::recovered_offsets::serve(&*gateway.node.mesh, gateway.node.routing.clone());
     let metrics =
         super::metrics::start(&gateway, connect.as_ref(), &edge_handle, &parts.health, &watch);
     let registry = NodeRegistry::new(&gateway);
@@ -404,6 +405,7 @@ fn ground(
     let millis = |setting: i64| Duration::from_millis(u64::try_from(setting).unwrap_or(1));
     let storage = StorageArguments {
         logs: parts.logs.clone(),
+        metadata_dir: parts.config.metadata_log_dir.as_str().into(),
         routing: parts.routing.clone(),
         retention_interval: millis(parts.config.logs.retention_check_interval_ms),
         checkpoint_interval: millis(parts.config.logs.flush_offset_checkpoint_interval_ms),

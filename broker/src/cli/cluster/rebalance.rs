@@ -3,15 +3,13 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use odeon_actors::placement::{self, Nodes, Placement};
+use odeon_actors::placement::{self, Nodes, Placement, REBALANCE_MAX_PERCENT};
 use odeon_model::NodeId;
+use odeon_model::goal::Goal;
 use serde_json::{Value, json};
 
 use crate::cli::reassignment::{ExecuteArgs, Layout, Mover};
 use crate::cli::{ClusterArgs, Failure, balancer, output, selection};
-
-/// A disk that is fuller than this is relieved.
-const MAX_PERCENT: i64 = 80;
 
 const AFTER_HELP: &str = "\
 The plan moves replicas off disks that are over 80 % full, and evens out the replicas, bytes and
@@ -40,13 +38,23 @@ pub(in crate::cli) struct RebalanceArgs {
 pub(super) async fn run(args: RebalanceArgs) -> Result<(), Failure> {
     let client = args.cluster.connect().await?;
     let named = selection::named(&client, &args.topics).await?;
-    let mover = Mover::new(client.admin(), &args.cluster);
+    let mover = Mover::connect(client.admin(), &args.cluster).await?;
     let layout = Layout::fetch(&mover.admin).await?;
     let mut before = layout.placements();
     before.retain(|one| named.is_empty() || named.contains(&one.name()));
-    let nodes = participants(&layout, &before, &args.exclude)?;
+    let mut nodes = participants(&layout, &before, &args.exclude)?;
+    if mover.has_goals {
+        let restrictions = &layout.balancer.restrictions;
+        for node in &restrictions.drained {
+            let stays_drained = !named.is_empty() || restrictions.excluded_by_file.contains(node);
+            if stays_drained && nodes.remove(node) {
+                output::note(&format!("Node {node} stays drained or excluded, and is left out."));
+            }
+        }
+    }
     let limit = args.cluster.node_timeout();
-    let measured = layout.measure(&mover.admin, nodes.clone(), MAX_PERCENT, &mut before, limit);
+    let measured =
+        layout.measure(&mover.admin, nodes.clone(), REBALANCE_MAX_PERCENT, &mut before, limit);
     let mut measured = measured.await?;
     let mut plan = before.clone();
     placement::rebalance(&mut plan, &mut measured);
@@ -76,7 +84,18 @@ pub(super) async fn run(args: RebalanceArgs) -> Result<(), Failure> {
         one.replicas.first().is_some_and(|id| nodes.contains(id) && !one.unfit.contains(id))
     });
     let to_elect = to_elect.map(Placement::name).collect();
-    let mut result = mover.execute(layout.moves_to(&plan), &to_elect, &args.execute).await?;
+    let topics = BTreeSet::from_iter(named.iter().map(|one| {
+        match args.topics.iter().any(|topic| **topic == *one.topic) {
+            true => one.topic.to_string(),
+            false => format!("{}:{}", one.topic, one.partition),
+        }
+    }));
+    // The goal waits for a node that goes down later, but not for one that is down already.
+    let down = layout.brokers.iter().filter(|one| one.fenced).map(|one| one.broker.id);
+    let exclude = BTreeSet::from_iter(down.chain(args.exclude.iter().copied()));
+    let goal = Goal::Rebalance { topics: Vec::from_iter(topics), exclude: Vec::from_iter(exclude) };
+    let mut result =
+        mover.execute(layout.moves_to(&plan), &to_elect, Some(goal), &args.execute).await?;
     result["nodes"] = loads.into();
     match args.execute.json {
         true => output::json(&result),

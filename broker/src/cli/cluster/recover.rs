@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
+use odeon_actors::controller::note_recovery;
 use odeon_kernel::{Seams, SharedDisk};
 use odeon_log::MetaProperties;
 use odeon_metadata::{ConfigResource, MetadataImage, Position};
@@ -24,7 +25,12 @@ behind   No survivor was in sync, so acknowledged records may be missing.
 lost     No survivor has a replica, so all records are missing.
 
 Later changes to topics, settings, users and ACLs are missing: removed users and old passwords may work again.
-Group offsets, transactions and connectors are as recent as their internal topics.";
+Group offsets, transactions and connectors are as recent as their internal topics.
+A group whose offset is beyond the recovered log continues at the first new record.";
+
+const RETENTION: &str = "\
+Expired records and group offsets are kept for 24 hours after the recovery; records only while their disk has space.
+Retention then deletes them. To keep a topic's records, run `odeon topic alter TOPIC --set retention.ms=-1`.";
 
 const NEXT_STEPS: &str = "\
 Start this node, and then the lost nodes with empty directories. Until they have caught up, min.insync.replicas
@@ -56,7 +62,7 @@ pub(in crate::cli) struct RecoverArgs {
 }
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
-    let Seams { disk, rng, .. } = Seams::real();
+    let Seams { clock, disk, rng, .. } = Seams::real();
     let config = node_config(args, &disk)?;
     let node = Survivor::lock(&config, &disk).map_err(|error| {
         Failure::from(error)
@@ -65,7 +71,8 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     let mut report = None;
     if !(args.execute && node.is_interrupted()) {
         let stale = node.metadata()?;
-        let image = Survivor::plan(&stale, args.into.map(|id| id.to_string()).as_deref(), &rng)?;
+        let mut image =
+            Survivor::plan(&stale, args.into.map(|id| id.to_string()).as_deref(), &rng)?;
         if args.into.is_some() {
             let Position { term, index } = stale.position();
             output::note(&format!(
@@ -73,6 +80,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
                  recovered from an earlier index, later changes are lost, and the logs of later topics become strays."
             ));
         } else {
+            note_recovery(&mut image, clock.now_ms());
             let report =
                 report.insert(Report::new(&node, &stale, config.node_id, &args.survivors)?);
             if !args.json {
@@ -94,6 +102,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         Failure::from(error)
             .hint("The recovery is incomplete. Remove the cause, and run the command again.")
     })?;
+    output::note(RETENTION);
     match cluster_id {
         _ if args.json => output::json(&json!({"new_cluster_id": cluster_id, "report": report})),
         Some(id) => output::line(&format!(
@@ -142,6 +151,8 @@ struct Report {
     topics: Vec<serde_json::Value>,
     /// Partition directories that the metadata does not assign to this node.
     strays: BTreeSet<String>,
+    /// Log directories whose replicas do not count as in sync.
+    damaged_journals: Vec<PathBuf>,
 }
 
 impl Report {
@@ -152,15 +163,21 @@ impl Report {
         others: &[NodeId],
     ) -> Result<Self, Failure> {
         let (mut strays, mut topics) = (survivor.partitions()?, Vec::new());
+        let damaged_journals = survivor.damaged_journals()?;
         for topic in image.topics() {
             let (mut in_sync, mut behind, mut lost) = (0, Vec::new(), Vec::new());
             for (index, partition) in &topic.partitions {
+                let name = format!("{}-{index}", topic.name);
+                let is_intact = !damaged_journals.iter().any(|dir| dir.join(&name).exists());
                 let mut copies = partition.replicas.clone();
                 copies.retain(|id| match *id == node {
-                    true => strays.remove(&format!("{}-{index}", topic.name)),
+                    true => strays.remove(&name),
                     false => others.contains(id),
                 });
-                match copies.iter().any(|id| partition.is_eligible(*id)) {
+                match copies
+                    .iter()
+                    .any(|id| partition.is_eligible(*id) && (is_intact || *id != node))
+                {
                     true => in_sync += 1,
                     false if copies.is_empty() => lost.push(*index),
                     false => behind.push(*index),
@@ -190,6 +207,7 @@ impl Report {
             acls: image.acls().count(),
             topics,
             strays,
+            damaged_journals,
         })
     }
 
@@ -217,6 +235,10 @@ impl Report {
         }
         output::objects(false, &columns, rows)?;
         output::line(STATES)?;
+        for dir in &self.damaged_journals {
+            let dir = dir.display();
+            output::line(&format!("The journal in {dir} is damaged, so its logs are behind."))?;
+        }
         if !self.strays.is_empty() {
             output::line(&format!(
                 "These logs are not in the metadata and will be kept as strays: {:?}",

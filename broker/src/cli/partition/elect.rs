@@ -55,7 +55,7 @@ pub(super) async fn run(args: ElectArgs) -> Result<(), Failure> {
     let succeeded = results.iter().filter(|(_, result)| result.is_ok());
     let succeeded: BTreeSet<_> = succeeded.map(|(one, _)| one.clone()).collect();
     if !args.unclean {
-        Mover::new(admin, &args.cluster).settle_leaders(&succeeded).await?;
+        Mover::connect(admin, &args.cluster).await?.settle_leaders(&succeeded).await?;
     }
     let rows = results.iter().map(|(partition, result)| {
         let old = state(&before, partition);

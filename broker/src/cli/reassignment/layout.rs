@@ -13,7 +13,7 @@ use odeon_client::{
 use odeon_kernel::Ambient;
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
 
-use super::{Move, POLL_INTERVAL};
+use super::{Move, POLL_INTERVAL, RUN_AGAIN};
 use crate::cli::{Failure, output};
 
 /// How long a broker's metadata may lag behind the controller's list of reassignments.
@@ -46,7 +46,7 @@ impl Obstacle {
         let reason = match self {
             Self::Cancelled(partition) if duration >= METADATA_LAG => {
                 let message = format!("the reassignment of {partition} was cancelled or replaced");
-                return Err(Failure::new(message));
+                return Err(Failure::new(message).hint(RUN_AGAIN));
             }
             Self::NoLeader(partition) if duration >= timeout => {
                 format!("{partition} has no leader")
@@ -211,6 +211,11 @@ impl Layout {
             .any(|one| one.target().contains(&node) && !one.original().contains(&node))
     }
 
+    pub(in crate::cli) fn has_replicas(&self, node: NodeId) -> bool {
+        let mut partitions = self.topics.values().flat_map(|topic| &topic.partitions);
+        self.is_target(node) || partitions.any(|one| one.replicas.contains(&node))
+    }
+
     /// Whether a node is up; a failure if it does not exist.
     pub(in crate::cli) fn is_live(&self, node: NodeId) -> Result<bool, Failure> {
         let found = self.brokers.iter().find(|one| one.broker.id == node);
@@ -244,16 +249,25 @@ impl Layout {
     pub(in crate::cli) fn moves_to(&self, plan: &[Placement]) -> Vec<Move> {
         let to_move = |one: &Placement| {
             let partition = one.name();
-            let (from, is_started) = match self.reassignments.get(&partition) {
-                Some(running) => (running.original(), running.target() == one.replicas),
-                None => {
-                    let now = self.state(&partition).filter(|now| now.replicas != one.replicas)?;
-                    (now.replicas.clone(), false)
-                }
-            };
-            Some(Move { partition, from, to: one.replicas.clone(), is_started })
+            let to = one.replicas.clone();
+            if let Some(running) = self.running(&partition) {
+                return Some(Move { to, ..running });
+            }
+            let from = self.target(&partition).filter(|now| *now != to)?;
+            Some(Move { partition, basis: from.clone(), from, to })
         };
         plan.iter().filter_map(to_move).collect()
+    }
+
+    /// A partition's reassignment in progress.
+    pub(super) fn running(&self, of: &TopicPartition) -> Option<Move> {
+        self.reassignments.get(of).map(Move::from)
+    }
+
+    /// The replicas of a partition once its reassignment, if it has one, has finished.
+    pub(in crate::cli) fn target(&self, of: &TopicPartition) -> Option<Vec<NodeId>> {
+        let running = self.reassignments.get(of).map(Reassignment::target);
+        running.or_else(|| self.state(of).map(|now| now.replicas.clone()))
     }
 
     /// Whether a move has finished, or its topic was deleted.

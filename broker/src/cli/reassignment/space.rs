@@ -16,7 +16,7 @@ pub(in crate::cli) async fn check(
     moves: &[Move],
     limit: Duration,
 ) -> Result<(), Failure> {
-    let new = || moves.iter().filter(|one| !one.is_started).flat_map(Move::added);
+    let new = || moves.iter().filter(|one| !one.is_started()).flat_map(Move::added);
     if new().next().is_none() {
         return Ok(());
     }

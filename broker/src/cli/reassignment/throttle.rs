@@ -1,4 +1,4 @@
-//! Replication throttles for reassignments, in the configs that `kafka-reassign-partitions.sh` uses.
+//! Throttles for a cluster without goals, in the configs that `kafka-reassign-partitions.sh` uses.
 //!
 //! The topics' lists of throttled replicas are set first and removed last, so that they mark a throttle that is left
 //! to clean up. A list that is `*` and rates for the whole cluster are the operator's, and stay.
@@ -26,13 +26,14 @@ fn is_wildcard(config: &ConfigDetails) -> bool {
 /// Limits the copying for these moves to `rate` bytes per second on each node.
 pub(super) async fn apply(admin: &Admin, moves: &[Move], rate: u64) -> Result<(), Failure> {
     edit_lists(admin, moves, ConfigChange::Append).await?;
-    let copying = moves.iter().filter(|one| one.added().next().is_some());
-    let nodes: BTreeSet<&NodeId> = copying.flat_map(|one| one.from.iter().chain(&one.to)).collect();
+    if moves.iter().all(|one| one.added().next().is_none()) {
+        return Ok(());
+    }
     let set = RATES.map(|key| ConfigChange::Set(key.to_owned(), rate.to_string()));
-    alter_nodes(admin, |node| nodes.contains(&node), &set).await
+    alter_nodes(admin, &set).await
 }
 
-/// Prints a note if the throttle of an earlier command applies to one of these reassignments.
+/// Prints a note if a topic's settings throttle one of these reassignments.
 pub(super) async fn note_earlier(admin: &Admin, moves: &[Move]) -> Result<(), Failure> {
     let copying = || moves.iter().filter(|one| one.added().next().is_some());
     let topics = BTreeSet::from_iter(copying().map(|one| &*one.partition.topic));
@@ -49,7 +50,7 @@ pub(super) async fn note_earlier(admin: &Admin, moves: &[Move]) -> Result<(), Fa
             partitions.find(|one| *one.topic == *topic && listed.contains(&one.partition))
         {
             output::note(&format!(
-                "An earlier throttle still applies to {one}. `odeon partition reassignments --throttle` changes it."
+                "The topic's *.replication.throttled.replicas settings also throttle {one}."
             ));
             break;
         }
@@ -57,9 +58,23 @@ pub(super) async fn note_earlier(admin: &Admin, moves: &[Move]) -> Result<(), Fa
     Ok(())
 }
 
-/// Takes finished moves off the lists, whose length is limited.
-pub(super) async fn release(admin: &Admin, moves: &[Move]) -> Result<(), Failure> {
-    edit_lists(admin, moves, ConfigChange::Subtract).await
+/// Replaces finished moves by the next on the lists, whose length is limited. The rates stay as they are now, unless
+/// another command has removed them between the batches.
+pub(super) async fn advance(
+    admin: &Admin,
+    finished: &[Move],
+    next: &[Move],
+    rate: u64,
+) -> Result<(), Failure> {
+    let mut configs = Vec::new();
+    if let Some(live) = admin.brokers().await?.into_iter().find(|one| !one.fenced) {
+        configs = admin.describe_configs(&ConfigResource::Broker(live.broker.id)).await?;
+    }
+    match configs.iter().any(|one| one.name == RATES[0] && one.source == ConfigSource::Broker) {
+        true => edit_lists(admin, next, ConfigChange::Append).await?,
+        false => apply(admin, next, rate).await?,
+    }
+    edit_lists(admin, finished, ConfigChange::Subtract).await
 }
 
 async fn edit_lists(
@@ -92,10 +107,7 @@ async fn edit_lists(
 
 /// Removes the throttles of reassignments, unless some are still in progress. With `is_throttled`, the rates are
 /// removed even if no topic has a list.
-pub(in crate::cli) async fn remove_if_idle(
-    admin: &Admin,
-    is_throttled: bool,
-) -> Result<(), Failure> {
+pub(super) async fn remove_if_idle(admin: &Admin, is_throttled: bool) -> Result<(), Failure> {
     let topics = admin.cluster().await?.topics();
     let topics: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     let mut changes = Vec::new();
@@ -117,7 +129,7 @@ pub(in crate::cli) async fn remove_if_idle(
         return Ok(());
     }
     let unset = RATES.map(|key| ConfigChange::Unset(key.to_owned()));
-    alter_nodes(admin, |_| true, &unset).await?;
+    alter_nodes(admin, &unset).await?;
     alter_topics(admin, changes).await?;
     output::note("The throttle is removed.");
     Ok(())
@@ -136,16 +148,9 @@ async fn alter_topics(
     Ok(())
 }
 
-async fn alter_nodes(
-    admin: &Admin,
-    is_selected: impl Fn(NodeId) -> bool,
-    changes: &[ConfigChange],
-) -> Result<(), Failure> {
+async fn alter_nodes(admin: &Admin, changes: &[ConfigChange]) -> Result<(), Failure> {
     for one in admin.brokers().await? {
         let node = one.broker.id;
-        if !is_selected(node) {
-            continue;
-        }
         match admin.alter_configs(&ConfigResource::Broker(node), changes).await {
             Err(error) if one.fenced => {
                 output::note(&format!(

@@ -8,7 +8,7 @@ use odeon_client::{ConfigEntry, PartitionStats, Topic};
 use odeon_model::TopicPartition;
 use serde_json::{Value, json};
 
-use super::{replication_factor, shown};
+use super::{factors_of_moving, replication_factor, shown};
 use crate::cli::printable::printable;
 use crate::cli::{ClusterArgs, Failure, output, selection};
 
@@ -36,9 +36,12 @@ pub(super) async fn run(args: DescribeArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
     let names: Vec<_> = args.names.iter().map(String::as_str).collect();
     let results = admin.describe_topics(&names).await?;
-    let topics = results.iter().filter_map(|(_, topic)| topic.as_ref().ok());
-    let partitions: Vec<_> = topics.flat_map(|topic| selection::all_of(topic)).collect();
+    let topics =
+        Vec::from_iter(results.iter().filter_map(|(_, topic)| topic.as_ref().ok()).cloned());
+    let partitions: Vec<_> = topics.iter().flat_map(|topic| selection::all_of(topic)).collect();
     let stats = admin.partition_stats(&partitions, args.cluster.node_timeout()).await?;
+    // The JSON has no replication factor.
+    let moving = factors_of_moving(&admin, if args.json { &[] } else { &topics[..] }).await;
     let (mut failure, mut described) = (None, Vec::new());
     for (_, result) in results {
         match result {
@@ -49,7 +52,7 @@ pub(super) async fn run(args: DescribeArgs) -> Result<(), Failure> {
                 if args.json {
                     described.push(to_json(&topic, &configs, &stats));
                 } else {
-                    print(&topic, &configs, &stats)?;
+                    print(&topic, replication_factor(&topic, &moving), &configs, &stats)?;
                 }
             }
             Err(error) => Failure::from(error).supersede(&mut failure),
@@ -100,11 +103,16 @@ fn to_json(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Value {
     })
 }
 
-fn print(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Result<(), Failure> {
+fn print(
+    topic: &Topic,
+    factor: usize,
+    configs: &[ConfigEntry],
+    stats: &Stats,
+) -> Result<(), Failure> {
     let stats = stats_of(topic, stats);
     let counts = (
         i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
-        i16::try_from(replication_factor(topic)).unwrap_or(i16::MAX),
+        i16::try_from(factor).unwrap_or(i16::MAX),
     );
     let size = size_bytes(&stats).map(|bytes| format!(", {}", HumanBytes(bytes)));
     let remote: Option<u64> = stats.iter().map(|one| one.tiered.as_ref()?.remote_bytes).sum();

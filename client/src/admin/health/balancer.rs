@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_model::{BalancerStatus, NodeId, tags};
 use odeon_protocol::RawTaggedField;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::problems::{Observations, problem};
@@ -19,6 +20,33 @@ const ATTEMPTS: usize = 3;
 /// With its default settings, the Balancer moves replicas from disks above the first level to disks below the second.
 const FULL_PERCENT: u64 = 80;
 const SPARE_PERCENT: u64 = 70;
+
+/// The part of the Balancer's report that a health check uses.
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct Report {
+    #[serde(flatten)]
+    pub(super) status: BalancerStatus,
+    /// A broker of 0.1.2 reports none.
+    #[serde(default)]
+    pub(super) restrictions: Restrictions,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Restrictions {
+    pub(super) decommissioned: Vec<NodeId>,
+}
+
+impl Report {
+    pub(super) fn is_decommissioned(&self, node: NodeId) -> bool {
+        self.restrictions.decommissioned.contains(&node)
+    }
+
+    /// Whether a node is neither drained nor decommissioned.
+    pub(super) fn is_in_service(&self, node: NodeId) -> bool {
+        !self.status.excluded.contains(&node) && !self.is_decommissioned(node)
+    }
+}
 
 impl Admin {
     /// Returns the Balancer's status, or `None` if the cluster has no Balancer.
@@ -78,16 +106,37 @@ pub(super) fn problems(status: &BalancerStatus) -> Vec<HealthProblem> {
 }
 
 impl Observations<'_> {
+    /// Names the brokers that are drained or decommissioned.
+    pub(super) fn out_of_service(&self, report: &Report) -> Vec<String> {
+        let mut hints = Vec::new();
+        for one in self.brokers.iter().filter(|one| !report.is_in_service(one.broker.id)) {
+            let node = one.broker.id;
+            let undrain = format!("`odeon node undrain {node}`");
+            hints.push(if report.is_decommissioned(node) {
+                format!("Node {node} is decommissioned, and gets no replicas.")
+            } else if one.fenced {
+                format!(
+                    "Node {node} is drained and down, so its replicas are not rebuilt elsewhere. Start it, and run \
+                     {undrain}."
+                )
+            } else {
+                format!("Node {node} is drained. {undrain} returns it to service.")
+            });
+        }
+        hints
+    }
+
     /// Says what another mode of the Balancer would fix, and which broker lacks a rack.
-    pub(super) fn hints(&self, status: &BalancerStatus) -> Vec<String> {
+    pub(super) fn hints(&self, report: &Report) -> Vec<String> {
+        let status = &report.status;
         let hint = |mode: &str, effect: String| {
             format!("`odeon cluster config set odeon.balancer.mode={mode}` would {effect}.")
         };
         let live = self.brokers.iter().filter(|one| !one.fenced);
         let mut counts: BTreeMap<NodeId, usize> = live.map(|one| (one.broker.id, 0)).collect();
-        counts.retain(|node, _| !status.excluded.contains(node));
+        counts.retain(|node, _| report.is_in_service(*node));
         let mut down = self.down_nodes();
-        down.retain(|node| !status.excluded.contains(node));
+        down.retain(|node| report.is_in_service(*node));
         let mut repairable = None;
         for one in self.topics.iter().flat_map(|topic| &topic.partitions) {
             for node in &one.replicas {

@@ -171,8 +171,11 @@ impl Group<'_> {
             ProblemKind::HistoryUnreadable => (
                 "cannot serve older records from tiered storage",
                 format!(
-                    "If an object is missing or corrupt, put it back, or give it up with all earlier records by \
-                     `odeon topic delete-records`. {REPAIR}"
+                    "If other in-sync replicas can read the store, let one lead: run `odeon partition elect`, or \
+                     `odeon node drain {}` if that node is the preferred leader. If an object is missing or corrupt \
+                     for all of them, put it back, or give it up with all earlier records by \
+                     `odeon topic delete-records`. {REPAIR}",
+                    self.example.0
                 ),
             ),
             ProblemKind::NeedsTakeOver => (

@@ -29,7 +29,7 @@ pub(super) struct Observations<'a> {
     pub(super) min_isr: BTreeMap<String, usize>,
     /// The replicas that reassignments are adding.
     pub(super) adding: BTreeMap<TopicPartition, Vec<NodeId>>,
-    /// The problems of tiered storage.
+    /// The problems of tiered storage and of full disks, and the others that nodes report about themselves.
     pub(super) store_problems: Vec<HealthProblem>,
 }
 

@@ -78,7 +78,12 @@ pub async fn watch_health(world: World) {
 
 async fn is_healthy(world: &World) -> bool {
     let health = commands::health(&world.cluster).await;
-    health.is_ok_and(|health| health.problems.iter().all(|one| one.kind == ProblemKind::NearLimit))
+    health.is_ok_and(|health| {
+        health
+            .problems
+            .iter()
+            .all(|one| matches!(one.kind, ProblemKind::NearLimit | ProblemKind::RackSpread))
+    })
 }
 
 async fn read_oldest(world: &World, (topic, index): &Place) -> Option<()> {

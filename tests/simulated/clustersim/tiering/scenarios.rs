@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use odeon_actors::controller::remote_deletions;
 use odeon_actors::tiering::StoreFaults;
+use odeon_client::ProblemKind;
 use odeon_kernel::sim::{self, SimClock};
 use odeon_kernel::{Disk, Rng};
 use odeon_model::NodeId;
@@ -12,6 +13,7 @@ use odeon_tests::cluster::{Protocol, TransactionalProducer};
 use odeon_tests::records::batch_of;
 
 use super::{TOPIC, Tiered};
+use crate::clustersim::health;
 
 fn simulate<F>(nodes: NodeId, copies: i16, scenario: fn(Tiered) -> F)
 where
@@ -165,5 +167,40 @@ fn a_replica_that_missed_disabling_and_enabling_tiering_gives_up_only_the_old_ob
         world.until("it leads", || world.cluster.leader_of(TOPIC, 0).unwrap().0 == 3).await;
         assert_eq!(world.log(3).unwrap().view().log_start(), 1);
         assert_eq!(world.topic.fetch(0, 1).await, ["new"]);
+    });
+}
+
+#[test]
+fn a_leader_without_the_store_is_replaced_by_the_first_commands_that_health_prints() {
+    simulate(3, 3, |world| async move {
+        let cluster = &world.cluster;
+        world.topic.produce(0, "tiered").await;
+        let is_remote = |id: NodeId| world.log(id).is_some_and(|log| log.view().local_start() == 1);
+        world.until("only the store has it", || cluster.ids().all(is_remote)).await;
+        let preferred = world.topic.leader(0).await;
+        cluster.stop(preferred).await;
+        cluster.restart(preferred).await;
+        // The election returns to the preferred leader, and the drain then replaces that one.
+        for command in 0..2 {
+            health::until(cluster, |found| found.problems.is_empty()).await;
+            let leader = world.topic.leader(0).await;
+            cluster.store(leader).set_faults(outage());
+            // Health reports reads that have kept failing for 15 s.
+            let mut reader = cluster.client("reader");
+            for _ in 0..20 {
+                let fetched = reader.fetch(leader, TOPIC, 0, 0, 200).await;
+                assert!(fetched.unwrap_or_default().0.is_empty());
+                world.sleep(1_000).await;
+            }
+            let found = health::until(cluster, |found| {
+                found.problems.first().is_some_and(|one| one.kind == ProblemKind::HistoryUnreadable)
+            })
+            .await;
+            health::follow(cluster, &found.problems[0].message, command).await;
+            let has_moved = || cluster.leader_of(TOPIC, 0).is_some_and(|(id, _)| id != leader);
+            world.until("another replica leads", has_moved).await;
+            cluster.store(leader).set_faults(StoreFaults::default());
+        }
+        assert_eq!(world.values().await, ["tiered"]);
     });
 }

@@ -3,15 +3,18 @@
 //! A broker leaves every ISR when it registers, so a leader's in-sync followers have been running since they caught up
 //! and can be elected immediately. Any other election goes through `log_reports`.
 //!
-//! Preferred leaders are restored periodically (Kafka: `maybeBalancePartitionLeaders`). A broker that reports a hanging
-//! disk loses a leadership only if another eligible replica is live.
+//! A drained broker leads only what no other can. A broker that reports a hanging disk loses a leadership only if
+//! another eligible replica is live.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odeon_metadata::{
-    ConfigResource, MetadataImage, PartitionImage, TopicImage, directory, levels_of,
+    ConfigResource, MetadataImage, OPERATIONS_VERSION_FEATURE, PartitionImage, TopicImage,
+    directory, levels_of,
 };
-use odeon_model::{ErrorCode, NodeId, PartitionId, Uuid};
+use odeon_model::config::ConfigMap;
+use odeon_model::{BalancerStatus, ErrorCode, NodeId, PartitionId, Uuid};
 use odeon_schema::metadata::PartitionChangeRecord;
 
 use super::log_reports::{Trigger, compares_logs};
@@ -20,14 +23,11 @@ use super::partitions::{ElectionScope, PartitionChange, SAME_LEADER};
 use super::reassignments::Assignment;
 use super::{Decisions, Draft};
 use crate::controller::HANDOFF_FEATURE;
-use crate::controller::command::Now;
 use crate::controller::message::{Election, ElectionResult, Refusal};
-use crate::restrictions::{Condition, is_tiered, without_store};
+use crate::restrictions::{listed_nodes, without_store};
 
 /// The config that lets any replica lead.
 const UNCLEAN: &str = "unclean.leader.election.enable";
-/// The maximum number of leaders that one check moves. If more remain, the next check follows immediately.
-const MAX_MOVES: usize = 1_000;
 
 /// A change in a broker's availability.
 #[derive(Debug, Clone, Copy)]
@@ -103,18 +103,7 @@ impl Decisions {
         if is_done {
             return Err(ErrorCode::ElectionNotNeeded.into());
         }
-        let unfit = without_store(image, name, current);
-        if current.has_leader()
-            && !unfit.contains(&current.leader)
-            && let Some(id) = current.preferred_leader().filter(|id| unfit.contains(id))
-        {
-            return Err(Refusal::new(
-                ErrorCode::PreferredLeaderNotAvailable,
-                format!(
-                    "Node {id} cannot use the remote store, so it could not serve the whole partition."
-                ),
-            ));
-        }
+        check_preferred(image, &self.settings.properties, name, current)?;
         let change = || self.change_of(image, topic, partition, current);
         // The best reported log loses the fewest records. Without one, an unclean election takes a live replica,
         // because the operator has chosen not to wait for reports.
@@ -173,6 +162,7 @@ impl Decisions {
             election_scope: self.election_scope(image, &topic.name),
             may_lead: |id| may_lead(image, current, id),
             without_store: without_store(image, &topic.name, current),
+            drained: drained(image, &self.settings.properties),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
             awaits_leader: hands_off(image, current),
@@ -238,6 +228,7 @@ impl Decisions {
             election_scope: self.election_scope(image, &topic.name),
             may_lead: |id| id != removed && may_lead(image, current, id),
             without_store: without_store(image, &topic.name, current),
+            drained: drained(image, &self.settings.properties),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
             awaits_leader: hands_off(image, current),
@@ -308,42 +299,6 @@ impl Decisions {
         Some(min.and_then(|v| v.as_i64()).and_then(|v| usize::try_from(v).ok()).unwrap_or(1))
     }
 
-    /// Elects the preferred replicas that can lead, if the periodic check is due. Returns the number of elections.
-    pub(in crate::controller) fn balance_leaders(&mut self, draft: &mut Draft, now: Now) -> usize {
-        let Some(interval) = self.settings.leader_balance_interval else {
-            return 0;
-        };
-        if now.monotonic.saturating_sub(self.last_balance) < interval {
-            return 0;
-        }
-        let image = &draft.image;
-        let astray: Vec<(String, PartitionId)> = image
-            .topics()
-            .flat_map(|topic| {
-                let partitions = topic.partitions.iter().filter(|(_, partition)| {
-                    let preferred = partition.preferred_leader();
-                    preferred.is_some_and(|id| {
-                        id != partition.leader
-                            && partition.isr.contains(&id)
-                            && image.is_active(id)
-                            && !(Condition::of(image, id).lacks_store
-                                && is_tiered(image, &topic.name))
-                    })
-                });
-                partitions.map(|(index, _)| (topic.name.to_string(), *index))
-            })
-            .take(MAX_MOVES)
-            .collect();
-        let count = astray.len();
-        if count < MAX_MOVES {
-            self.last_balance = now.monotonic;
-        }
-        if count > 0 {
-            self.elect_leaders(draft, Election::Preferred, Some(astray));
-        }
-        count
-    }
-
     /// Removes a broker from the ISRs of partitions that another replica can lead. Returns whether it still leads any.
     pub(super) fn leave_shared_isrs(&self, draft: &mut Draft, id: NodeId) -> bool {
         let (image, mut still_leads) = (draft.image.clone(), false);
@@ -372,6 +327,55 @@ impl Decisions {
         }
         still_leads
     }
+}
+
+/// The partitions whose preferred replica should replace the leader. `statics` are the node's static settings.
+pub fn due_for_election(image: &MetadataImage, statics: &ConfigMap) -> Vec<(String, PartitionId)> {
+    let mut due = Vec::new();
+    for topic in image.topics() {
+        for (index, current) in &topic.partitions {
+            if let Some(id) = current.preferred_leader()
+                && id != current.leader
+                && current.isr.contains(&id)
+                && may_lead(image, current, id)
+                && check_preferred(image, statics, &topic.name, current).is_ok()
+            {
+                due.push((topic.name.to_string(), *index));
+            }
+        }
+    }
+    due
+}
+
+/// Rejects the replacement of a leader by a preferred replica that is a last choice.
+fn check_preferred(
+    image: &MetadataImage,
+    statics: &ConfigMap,
+    topic: &str,
+    current: &PartitionImage,
+) -> Result<(), Refusal> {
+    let Some(id) = current.preferred_leader().filter(|_| current.has_leader()) else {
+        return Ok(());
+    };
+    let unfit = without_store(image, topic, current);
+    let drained = drained(image, statics);
+    let is_better = |other: &NodeId| {
+        !drained.contains(other) && !unfit.contains(other) && may_lead(image, current, *other)
+    };
+    // Below this level, commands choose the preferred replicas, and wait until those lead.
+    let is_drained = drained.contains(&id) && image.feature(OPERATIONS_VERSION_FEATURE) >= 1;
+    let message = if unfit.contains(&id) && !unfit.contains(&current.leader) {
+        format!("Node {id} cannot use the remote store, so it could not serve the whole partition.")
+    } else if is_drained && current.isr.iter().any(is_better) {
+        format!("Node {id} is drained, and another replica can lead.")
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(ErrorCode::PreferredLeaderNotAvailable, message))
+}
+
+pub(super) fn drained(image: &MetadataImage, statics: &ConfigMap) -> BTreeSet<NodeId> {
+    listed_nodes(image, statics, BalancerStatus::EXCLUDED_NODES)
 }
 
 /// Whether a replica can lead: its broker is active and its directory is online. A replica that lost records must have

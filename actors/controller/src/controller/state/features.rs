@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 
 use odeon_metadata::{
     ControllerImage, ELIGIBLE_LEADER_REPLICAS_FEATURE, FeatureRange, GROUP_VERSION_FEATURE,
-    METADATA_VERSION_FEATURE, MetadataImage, QUEUE_VERSION_FEATURE, TIERING_VERSION_FEATURE,
-    TRANSACTION_VERSION_FEATURE, levels_of,
+    METADATA_VERSION_FEATURE, MetadataImage, OPERATIONS_VERSION_FEATURE, QUEUE_VERSION_FEATURE,
+    TIERING_VERSION_FEATURE, TRANSACTION_VERSION_FEATURE, levels_of,
 };
 use odeon_model::config::BrokerLayers;
 use odeon_model::{ErrorCode, NodeId, Uuid, mirror};
@@ -49,8 +49,13 @@ fn voter_levels(
 
 /// Returns what may depend on the current level of a feature.
 fn dependents(image: &MetadataImage, name: &str) -> Option<&'static str> {
-    let has_known_users =
-        [QUEUE_VERSION_FEATURE, TIERING_VERSION_FEATURE, mirror::FEATURE].contains(&name);
+    let has_known_users = [
+        OPERATIONS_VERSION_FEATURE,
+        QUEUE_VERSION_FEATURE,
+        TIERING_VERSION_FEATURE,
+        mirror::FEATURE,
+    ]
+    .contains(&name);
     if !has_known_users && !first_release_levels(name).contains(&image.feature(name)) {
         return Some("stored data");
     }
@@ -71,6 +76,12 @@ fn current_use(image: &MetadataImage, name: &str, level: i16) -> Option<&'static
     match name {
         TIERING_VERSION_FEATURE if super::tiering::is_in_use(image) => {
             Some("A topic is tiered, or its objects are still being deleted.")
+        }
+        OPERATIONS_VERSION_FEATURE
+            if !crate::goals::list(image).pending.is_empty()
+                || !crate::goals::moves(image).is_empty() =>
+        {
+            Some("A goal or a throttled reassignment is in progress.")
         }
         QUEUE_VERSION_FEATURE if super::queues::is_in_use(image) => {
             Some("A group has odeon.share.retry.backoff.* settings.")
@@ -200,6 +211,9 @@ impl Decisions {
         }
         if *level != current {
             self.settings.set_feature(draft, name, *level);
+            if name == OPERATIONS_VERSION_FEATURE && current == 0 {
+                draft.convert_old_throttles();
+            }
         }
         Ok(())
     }

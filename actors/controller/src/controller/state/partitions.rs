@@ -4,6 +4,8 @@
 //! leaves the ISR below that size therefore has every committed record. It joins the ELR (KIP-966), and can be elected
 //! when no in-sync replica is available. With ELR disabled, the last member of an ISR never leaves it.
 
+use std::collections::BTreeSet;
+
 use odeon_metadata::{LeaderRecoveryState, NO_LEADER, PartitionImage};
 use odeon_model::{NodeId, PartitionId, TopicId};
 use odeon_schema::metadata::PartitionChangeRecord;
@@ -40,6 +42,8 @@ pub(super) struct PartitionChange<'a, F> {
     pub(super) may_lead: F,
     /// The replicas of a tiered partition that cannot read its remote log. They are the last choice in the ISR.
     pub(super) without_store: Vec<NodeId>,
+    /// The drained brokers. They are elected only if no other replica is as good.
+    pub(super) drained: BTreeSet<NodeId>,
     /// `min.insync.replicas`, or `None` if ELR is disabled.
     pub(super) elr_min_isr: Option<usize>,
     /// Whether a partition without a live in-sync replica stays offline until its logs have been compared.
@@ -217,9 +221,13 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         let in_order = || self.assignment.ids();
         let online = in_order()
             .filter(|id| isr.contains(id) && (self.may_lead)(*id))
-            .min_by_key(|id| self.without_store.contains(id))
+            .min_by_key(|id| (self.without_store.contains(id), self.drained.contains(id)))
             // A leader that leaves the ISR is the last choice.
-            .or_else(|| in_order().filter(|id| valid(*id)).min_by_key(|id| *id == current.leader));
+            .or_else(|| {
+                in_order()
+                    .filter(|id| valid(*id))
+                    .min_by_key(|id| (*id == current.leader, self.drained.contains(id)))
+            });
         if let Some(leader) = online {
             return (leader, false);
         }
@@ -236,7 +244,9 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         // A replica that is being added may have copied almost nothing, and the others would truncate to its log.
         let is_original = |id: &NodeId| !self.assignment.changes.adding.contains(id);
         if self.election_scope == ElectionScope::Unclean
-            && let Some(leader) = in_order().find(|id| is_original(id) && is_able(id))
+            && let Some(leader) = in_order()
+                .filter(|id| is_original(id) && is_able(id))
+                .min_by_key(|id| self.drained.contains(id))
         {
             return (leader, true);
         }

@@ -12,6 +12,7 @@ use super::partitions::ElectionScope;
 use super::{Decisions, Draft};
 use crate::balancer_moves::{self, BalancerRequest, Move, Step};
 use crate::controller::message::{Election, Reassignment, Refusal};
+use crate::goals::{self, Terms};
 
 /// A partition's replicas, including those that are being added or removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,9 +80,15 @@ impl Decisions {
         requests: &[Reassignment],
         allow_replication_factor_change: bool,
     ) -> Vec<Result<(), Refusal>> {
+        let pending = goals::list(&draft.image).pending;
         requests
             .iter()
-            .map(|request| self.reassign(draft, request, allow_replication_factor_change))
+            .map(|request| -> Result<(), Refusal> {
+                let before = draft.image.clone();
+                self.reassign(draft, request, allow_replication_factor_change)?;
+                draft.override_goals(&pending, &before, request);
+                Ok(())
+            })
             .collect()
     }
 
@@ -184,6 +191,15 @@ impl Decisions {
         }
         let mut replicas = current.replicas.clone();
         match (&request.step, running) {
+            (Step::Assign(goal, target), _) => return self.assign_for(draft, goal, key, target),
+            (Step::Revert, None) if Terms::of(&image, key).goal.is_some() => {
+                return self.reassign_key(draft, key, None);
+            }
+            (Step::Elect, _) => {
+                let partitions = vec![(topic.name.to_string(), key.1)];
+                self.elect_leaders(draft, Election::Preferred, Some(partitions));
+                return Ok(());
+            }
             (Step::End, Some(Move { from, to, .. })) => {
                 replicas.retain(|id| *id != from);
                 replace(&mut replicas, to, from);
@@ -210,7 +226,7 @@ impl Decisions {
                 let partitions = vec![(reassignment.topic, key.1)];
                 self.elect_leaders(draft, Election::Preferred, Some(partitions));
             }
-            Step::Prefer(_) | Step::End => {}
+            _ => {}
         }
         Ok(())
     }

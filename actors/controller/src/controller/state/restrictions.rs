@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
+use odeon_metadata::{ConfigResource, MetadataImage};
 use odeon_model::config::AlterOp;
 use odeon_model::{BalancerStatus, ErrorCode, NodeId};
 use odeon_schema::metadata::ConfigRecord;
@@ -12,6 +12,19 @@ use crate::controller::message::{ConfigOperation, Refusal};
 use crate::restrictions::{Condition, DECOMMISSIONED_NODES, entries, listed_nodes};
 
 impl Draft {
+    /// Sets or removes one key, unless it has this value already.
+    pub(super) fn set_config(&mut self, of: &ConfigResource, name: &str, value: Option<String>) {
+        if self.image.config_value(of, name).map(|old| &**old) != value.as_deref() {
+            self.push(ConfigRecord {
+                resource_type: of.kind.code(),
+                resource_name: of.name.to_string(),
+                name: name.to_owned(),
+                value,
+                ..Default::default()
+            });
+        }
+    }
+
     pub(super) fn set_condition(&mut self, broker: NodeId, condition: Condition) {
         if Condition::of(&self.image, broker) != condition {
             self.push(condition.record(broker));
@@ -24,18 +37,36 @@ impl Draft {
         let list = self.image.config_value(&ConfigResource::default_broker(), DECOMMISSIONED_NODES);
         if let Some(list) = list.cloned() {
             let others = Vec::from_iter(entries(&list).filter(|entry| entry.parse() != Ok(broker)));
-            self.push(ConfigRecord {
-                resource_type: ConfigResourceType::Broker.code(),
-                resource_name: String::new(),
-                name: DECOMMISSIONED_NODES.to_owned(),
-                value: (!others.is_empty()).then(|| others.join(",")),
-                ..Default::default()
-            });
+            let value = (!others.is_empty()).then(|| others.join(","));
+            self.set_config(&ConfigResource::default_broker(), DECOMMISSIONED_NODES, value);
         }
     }
 }
 
 impl Decisions {
+    /// Adds a node to a cluster-wide list, or removes it unless the controller's file lists it.
+    pub(super) fn set_listed(
+        &self,
+        draft: &mut Draft,
+        setting: &str,
+        node: NodeId,
+        is_listed: bool,
+    ) {
+        let id = node.to_string();
+        let file = self.settings.properties.get(setting).map_or("", String::as_str);
+        let in_file: BTreeSet<&str> = entries(file).collect();
+        let before = draft.image.config_value(&ConfigResource::default_broker(), setting).cloned();
+        let mut nodes: BTreeSet<&str> = entries(before.as_deref().unwrap_or(file)).collect();
+        let has_changed = match is_listed {
+            true => nodes.insert(id.as_str()),
+            false => !in_file.contains(id.as_str()) && nodes.remove(id.as_str()),
+        };
+        if has_changed {
+            let value = (nodes != in_file).then(|| Vec::from_iter(nodes).join(","));
+            draft.set_config(&ConfigResource::default_broker(), setting, value);
+        }
+    }
+
     /// Rejects new replicas on a decommissioned broker.
     pub(super) fn check_targets<'a>(
         &self,

@@ -1,4 +1,5 @@
 use super::*;
+use crate::controller::due_for_election;
 
 fn shrink(cluster: &Cluster, leader: NodeId, isr: &[NodeId]) -> AlterPartition {
     let topic = cluster.image.topic("t").unwrap();
@@ -208,25 +209,38 @@ fn a_preferred_election_brings_the_first_replica_back() {
 }
 
 #[test]
-fn preferred_leaders_are_restored_periodically_unless_disabled() {
-    for (enabled, leader) in [("true", 1), ("false", 2)] {
-        let mut cluster = Cluster::with_properties(&[("auto.leader.rebalance.enable", enabled)]);
-        cluster.start(1);
-        cluster.start(2);
-        cluster.create_on("t", &[1, 2]);
-        cluster.decide(|d, draft, _| d.fence_dead_broker(draft, 1, Uuid([1; 16])));
-        let beat = cluster.beat(1);
-        cluster.heartbeat(beat).unwrap();
-        let request = shrink(&cluster, 2, &[2, 1]);
-        alter(&mut cluster, request).unwrap();
-        let balance = |cluster: &mut Cluster| {
-            cluster.decide(|d, draft, now| d.balance_leaders(draft, now));
-            cluster.partition("t").0
-        };
-        cluster.pass(299);
-        assert_eq!(balance(&mut cluster), 2);
-        cluster.pass(1);
-        assert_eq!(balance(&mut cluster), leader);
+fn a_drained_node_is_the_last_choice_in_a_failover() {
+    let mut cluster = Cluster::of(3);
+    cluster.create_on("t", &[1, 2, 3]);
+    cluster.set(ConfigResource::default_broker(), "odeon.balancer.excluded.nodes", "2");
+    for (dead, leader) in [(1, 3), (3, 2)] {
+        cluster.decide(|d, draft, _| d.fence_dead_broker(draft, dead, Uuid([dead as u8; 16])));
+        assert_eq!(cluster.partition("t").0, leader);
+    }
+}
+
+#[test]
+fn a_preferred_replica_is_elected_once_it_is_in_sync_and_not_drained() {
+    let mut cluster = Cluster::of(2);
+    cluster.create_on("t", &[1, 2]);
+    cluster.decide(|d, draft, _| d.fence_dead_broker(draft, 1, Uuid([1; 16])));
+    let beat = cluster.beat(1);
+    cluster.heartbeat(beat).unwrap();
+    let due = |cluster: &Cluster| due_for_election(&cluster.image, &ConfigMap::default()).len();
+    assert_eq!(due(&cluster), 0);
+    let request = shrink(&cluster, 2, &[2, 1]);
+    alter(&mut cluster, request).unwrap();
+    let upgrade = odeon_schema::metadata::FeatureLevelRecord {
+        name: odeon_metadata::OPERATIONS_VERSION_FEATURE.to_owned(),
+        feature_level: 1,
+        ..Default::default()
+    };
+    cluster.decide(|_, draft, _| draft.push(upgrade));
+    for (drained, count, leader) in [("1", 0, 2), ("2", 1, 1)] {
+        cluster.set(ConfigResource::default_broker(), "odeon.balancer.excluded.nodes", drained);
+        assert_eq!(due(&cluster), count);
+        cluster.decide(|d, draft, _| d.elect_leaders(draft, Election::Preferred, None));
+        assert_eq!(cluster.partition("t").0, leader);
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use odeon_actors_controller::controller::EPOCH_GAP;
 use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, Offset, PartitionId, TopicId};
 
@@ -26,16 +27,24 @@ impl ShareGroup {
         let stored = self.states.get(&key).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let current = stored.version;
         match request {
-            StateRequest::Load(leader_epoch) if leader_epoch < current.leader_epoch => {
-                Err(ErrorCode::FencedLeaderEpoch)
-            }
-            StateRequest::Load(leader_epoch) => {
+            StateRequest::Load(leader_epoch) | StateRequest::LoadRecovered(leader_epoch, _) => {
+                if leader_epoch < current.leader_epoch {
+                    return Err(ErrorCode::FencedLeaderEpoch);
+                }
                 let version = StateVersion {
                     leader_epoch,
                     state_epoch: current.state_epoch.wrapping_add(1),
                     sequence: 0,
                 };
-                let state = stored.state.clone();
+                let mut state = stored.state.clone();
+                // The new epoch is stored with the result, so each recovery truncates the state once.
+                if let StateRequest::LoadRecovered(_, ends) = &request
+                    && let Ok(recoveries) =
+                        usize::try_from(current.leader_epoch.div_euclid(EPOCH_GAP))
+                    && let Some(end) = ends.get(recoveries)
+                {
+                    state.truncate(*end);
+                }
                 self.store(context, key, version, state.clone())?;
                 Ok(Some((version, state)))
             }

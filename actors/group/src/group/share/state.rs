@@ -92,6 +92,15 @@ impl ShareState {
         finished.map(|range| range.last - range.first + 1).sum()
     }
 
+    /// Forgets the offsets from `end` on.
+    pub(super) fn truncate(&mut self, end: Offset) {
+        self.start_offset = self.start_offset.map(|start| start.min(end));
+        self.ranges.retain(|range| range.first < end);
+        if let Some(range) = self.ranges.last_mut() {
+            range.last = range.last.min(end - 1);
+        }
+    }
+
     /// Whether the invariants of the fields hold.
     pub fn is_valid(&self) -> bool {
         let Some(start) = self.start_offset else {

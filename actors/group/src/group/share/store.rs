@@ -8,7 +8,7 @@ use std::time::Duration;
 use odeon_kernel::Watch;
 use odeon_mesh::{MAX_MESSAGE_BYTES, Mesh};
 use odeon_metadata::MetadataImage;
-use odeon_model::{ErrorCode, LeaderEpoch};
+use odeon_model::{ErrorCode, LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 
 use super::state::{ShareKey, ShareState, StateVersion};
@@ -25,6 +25,8 @@ pub(crate) enum StateRequest {
     Load(LeaderEpoch),
     Verify(StateVersion),
     Write(StateVersion, ShareState),
+    /// A load with the log's end at each recovery of the cluster. Release 0.1.3 cannot decode it.
+    LoadRecovered(LeaderEpoch, Vec<Offset>),
 }
 
 /// Only a load returns a state.
@@ -62,7 +64,8 @@ impl ShareStateStore {
         odeon_mesh::serve(&*self.mesh, SERVICE, MAX_MESSAGE_BYTES, respond);
     }
 
-    /// Returns the state and fences all earlier writers.
+    /// Returns the state and fences all earlier writers. `recovered_ends` has the log's end at each recovery of the
+    /// cluster, oldest first. A state from before a recovery is truncated to that end.
     ///
     /// # Errors
     /// See [`ShareStateStore`].
@@ -70,8 +73,13 @@ impl ShareStateStore {
         &self,
         key: &ShareKey,
         leader_epoch: LeaderEpoch,
+        recovered_ends: Vec<Offset>,
     ) -> Result<(StateVersion, ShareState), ErrorCode> {
-        let loaded = self.call(key, StateRequest::Load(leader_epoch)).await?;
+        let request = match recovered_ends.is_empty() {
+            true => StateRequest::Load(leader_epoch),
+            false => StateRequest::LoadRecovered(leader_epoch, recovered_ends),
+        };
+        let loaded = self.call(key, request).await?;
         loaded.ok_or(ErrorCode::UnknownServerError)
     }
 

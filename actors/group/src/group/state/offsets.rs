@@ -14,6 +14,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use odeon_actors_controller::controller::{
+    is_in_recovery_grace, last_epoch_before_recovery, recovery_times,
+};
 use odeon_model::{ErrorCode, Offset, PartitionId, Uuid};
 use odeon_schema::DecodeError;
 
@@ -22,7 +25,7 @@ use crate::coordinators::{Marker, TransactionVersion};
 use crate::group::context::{DecisionContext, Effects, Now};
 use crate::group::message::{
     CommitPartition, CommitRequest, CommitTopic, FetchRequest, FetchedPartition, FetchedTopic,
-    OffsetDeleteRequest, TopicErrors, TopicPartitions,
+    InheritedOffset, OffsetDeleteRequest, TopicErrors, TopicPartitions,
 };
 use crate::group::offsets::CommittedOffset;
 use crate::group::producers::OffsetsGuard;
@@ -116,6 +119,39 @@ impl Groups {
             (None, Some(group)) => self.fetch_all(group, request.require_stable),
             (None, None) => Vec::new(),
         })
+    }
+
+    /// Returns the offsets in a reply of [`Self::fetch`] that were committed before a recovery of the cluster.
+    pub(crate) fn inherited(&self, id: &str, reply: &[FetchedTopic]) -> Vec<InheritedOffset> {
+        let times = recovery_times(&self.image);
+        // A mirrored group's offsets refer to the logs of the source cluster.
+        if times.is_empty() || mirrored_state(&self.image, id).is_some() {
+            return Vec::new();
+        }
+        let find = |name: &str, partition: PartitionId, position: (usize, usize)| {
+            let committed = self.groups.get(id)?.offsets.get(name, partition)?;
+            let topic = self.image.topic(name)?;
+            let state = topic.partition(partition)?;
+            let since_ms = committed.commit_timestamp_ms;
+            let last_epoch = last_epoch_before_recovery(state.leader_epoch, &times, since_ms)?;
+            // A later epoch proves that the commit is newer, whatever the coordinator's clock showed.
+            (committed.leader_epoch <= last_epoch).then_some(InheritedOffset {
+                position,
+                topic_id: topic.id,
+                partition,
+                leader: state.leader,
+                last_epoch,
+            })
+        };
+        let mut inherited = Vec::new();
+        for (row, topic) in reply.iter().enumerate() {
+            for (column, one) in topic.partitions.iter().enumerate() {
+                if one.offset > 0 {
+                    inherited.extend(find(&topic.topic, one.partition, (row, column)));
+                }
+            }
+        }
+        inherited
     }
 
     /// Returns the requested topic id or, if that is zero, the current id of the named topic.
@@ -491,6 +527,9 @@ impl Group {
         if mirrored_state(context.image, id).is_some() {
             // The group's members are in the source cluster, so its being empty here does not show that it is unused.
             return self.renew(context, id);
+        }
+        if is_in_recovery_grace(context.image, context.now.wall_ms) {
+            return;
         }
         let Some(base) = self.expiry_base() else {
             return;

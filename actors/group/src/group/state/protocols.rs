@@ -203,7 +203,7 @@ impl Groups {
     ) -> StateReply {
         // A fetch needs no member. A leader that loaded the state before a take-over must discard it.
         self.admit_writer(&key.group, None).map_err(|code| match request {
-            StateRequest::Load(_) => code,
+            StateRequest::Load(_) | StateRequest::LoadRecovered(..) => code,
             _ => ErrorCode::FencedStateEpoch,
         })?;
         self.with_share_group(&key.group, false, now, effects, |group, context| {

@@ -299,3 +299,24 @@ fn kafkas_snapshots_and_updates_are_merged_and_corrupt_ones_give_no_invalid_stat
         assert!(kafka.0.is_empty());
     }
 }
+
+#[test]
+fn each_recovery_truncates_an_earlier_state_once() {
+    let harness = &mut harness();
+    reset(harness, 0).unwrap();
+    let mut version = load(harness, 0, 1).unwrap().0;
+    let written = state(5, &[(7, 8), (10, 11)]);
+    for (epoch, ends, expected) in [
+        (1_000_002, vec![8], state(5, &[(7, 7)])),
+        (1_000_003, vec![8], written.clone()),
+        (2_000_004, vec![2, 3], state(3, &[])),
+    ] {
+        write(harness, version.advance(), written.clone()).unwrap();
+        let request = StateRequest::LoadRecovered(epoch, ends);
+        let reply =
+            harness.act(|groups, now, effects| groups.share_state(now, &key(0), request, effects));
+        let loaded = reply.unwrap().unwrap();
+        assert_eq!(loaded.1, expected);
+        version = loaded.0;
+    }
+}

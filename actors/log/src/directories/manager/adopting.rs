@@ -18,7 +18,7 @@ use crate::error::{At, LogError, Result};
 use crate::file_io::topic_id::write_topic_id;
 use crate::format::names::{DELETE_DIR, dir_name, is_legal_topic, retired_dir_name};
 use crate::partition::log::Log;
-use crate::partition::recovery::{Known, load, remake};
+use crate::partition::recovery::{Known, load, remake, replay};
 
 const COPY_BYTES: usize = 1 << 20;
 
@@ -49,7 +49,7 @@ pub struct Adopted {
 }
 
 impl LogManager {
-    /// Durably imports a partition into the online directory with the fewest partitions. `progress` receives increments
+    /// Durably imports a partition into the directory that a new log would get. `progress` receives increments
     /// in bytes; each byte counts once when it is copied and once when it is verified. The caller must then call
     /// [`LogManager::keep`] or [`LogManager::give_back`]. Blocks.
     ///
@@ -66,6 +66,10 @@ impl LogManager {
         let target = dir.state.path().join(dir_name(partition));
         self.check_free(partition, &target)?;
         self.forget_earlier_log(dir, partition)?;
+        if adoption.moves {
+            // The directory must be complete before it leaves its journal behind.
+            self.replay_source(&adoption.source, &adoption.source.folder)?;
+        }
         let moved = adoption.moves && self.try_move(&adoption.source.folder, &target)?;
         let placed = if moved {
             progress(adoption.source.size_bytes);
@@ -158,6 +162,7 @@ impl LogManager {
         let growing = dir.state.path().join(name);
         let copied = self
             .copy_files(&adoption.source.folder, &growing, progress)
+            .and_then(|()| self.replay_source(&adoption.source, &growing))
             .and_then(|()| self.convert(&growing, adoption, progress))
             .and_then(|()| self.rename_durably(&growing, target));
         if copied.is_err() {
@@ -165,6 +170,12 @@ impl LogManager {
             let _ = self.disk.remove_dir_all(&growing);
         }
         copied
+    }
+
+    /// Writes the source's journal entries to the segments in `folder`.
+    fn replay_source(&self, source: &LogSource, folder: &Path) -> Result<()> {
+        let entries = source.journal(&self.disk)?.entries_of(&self.disk, &source.folder)?;
+        replay(&self.place(folder.to_owned()), &entries, 0)
     }
 
     fn copy_files(&self, from: &Path, to: &Path, progress: &mut dyn FnMut(u64)) -> Result<()> {

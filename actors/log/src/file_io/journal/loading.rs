@@ -101,6 +101,11 @@ impl Journal {
         self.keep_files();
     }
 
+    /// Returns whether committed entries may be missing.
+    pub(crate) fn is_damaged(&self) -> bool {
+        lock(&self.queue).is_damaged
+    }
+
     /// If committed entries may be missing, returns an end offset that the partition may have had, or 0.
     pub(crate) fn lost_end(&self, partition: &TopicPartition) -> Option<Offset> {
         let queue = lock(&self.queue);

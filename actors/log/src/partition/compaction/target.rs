@@ -147,6 +147,7 @@ impl Target {
             let _ = modified_ms.map(|modified_ms| file.set_modified_ms(modified_ms));
         }
         self.segment.seal(true)?;
+        self.assert_complete(cleaning);
         let mut core = lock(&log.shared.core);
         let generation = log.shared.generation.load(Ordering::Acquire);
         if log.shared.check_usable().is_err()
@@ -183,6 +184,19 @@ impl Target {
         let disk = log.shared.place().disk;
         disk.sync_dir(&folder).at("syncing", &folder)?;
         Ok(Some((generation, self.segment.size())))
+    }
+
+    /// Asserts that the segment has everything that the pass keeps of its sources.
+    fn assert_complete(&self, cleaning: &Cleaning) {
+        let partition = cleaning.partition();
+        assert!(
+            self.sources.last().is_some_and(|last| cleaning.position >= last.size),
+            "compaction would replace a segment of {partition} that it has not read to its end"
+        );
+        assert!(
+            self.waiting.is_empty() && self.gone.is_none(),
+            "compaction would replace segments of {partition} before it has written their last batch"
+        );
     }
 
     /// Whether the sources are still consecutive closed segments of the log.

@@ -55,6 +55,9 @@ impl FollowerState {
     pub(super) fn step(&mut self, part: &Part, own: LocalLog) -> Step {
         match part.outcome {
             Outcome::Records | Outcome::Tiered => self.records(part, own),
+            Outcome::Diverging(_, end) | Outcome::OutOfRange(end) if end < 0 => {
+                Step::Reject(RecordsError::Corrupt("the leader reports a negative end offset"))
+            }
             Outcome::Diverging(epoch, end) => {
                 self.pieces.clear();
                 Step::Truncate(truncation(epoch, end, own))

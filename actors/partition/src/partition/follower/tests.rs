@@ -130,6 +130,14 @@ fn a_log_is_truncated_where_the_histories_diverge() {
 }
 
 #[test]
+fn a_negative_end_from_the_leader_is_rejected_and_truncates_nothing() {
+    for outcome in [Outcome::Diverging(4, -1), Outcome::OutOfRange(-1)] {
+        let step = FollowerState::default().step(&part(outcome, "", false), own(20, None));
+        assert!(matches!(step, Step::Reject(_)), "{step:?}");
+    }
+}
+
+#[test]
 fn a_log_that_ends_before_the_leaders_starts_restarts_there() {
     let outcome = Outcome::OutOfRange(40);
     let step = FollowerState::default().step(&part(outcome, "", false), own(2, None));

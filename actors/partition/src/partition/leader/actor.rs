@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::{Blocking, SharedClock, Stall, Stalls};
+use odeon_kernel::{Blocking, SharedClock, Stall, Stalls, TaskGuard};
 use odeon_log::{Lease, Log, LogWriter};
 use odeon_metadata::PartitionImage;
 use odeon_model::config::TopicConfig;
 use odeon_model::{ErrorCode, LeaderEpoch, NodeId};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
+use super::hand_over::HandOver;
 use super::handle::LeaderHandle;
 use super::lost::{DroppedBatches, IN_FLIGHT};
 use super::message::{Acks, AppendReply, Appended, Content, LeaderMsg, LeaderStatus};
@@ -58,6 +59,8 @@ pub struct LeaderArguments {
     pub handle: Option<LeaderHandle>,
     /// The recent starts in this epoch.
     pub restarts: Arc<Restarts>,
+    /// The planned change of leader in this epoch, if any.
+    pub hand_over: HandOver,
     /// `replica.lag.time.max.ms`.
     pub lag_max: Duration,
     /// The topic's settings.
@@ -119,6 +122,8 @@ pub(super) struct Leading {
     /// Administrative changes that wait for the replicas' disks, in offset order.
     barriers: Vec<syncing::Barrier>,
     isr_check_scheduled: bool,
+    /// Runs until an announced election expires.
+    hand_over_timer: Option<TaskGuard<()>>,
     /// Whether the last write failed for lack of disk space.
     is_full: bool,
     stall: Stall,
@@ -213,8 +218,8 @@ impl Actor for PartitionLeader {
             true => DroppedBatches::after_election(now),
             false => DroppedBatches::new(is_restart, now),
         };
-        let has_predecessor = is_restart || arguments.leader_epoch > 0;
         let mut leading = Leading {
+            doubtful_until: now + IN_FLIGHT * u32::from(is_restart || arguments.leader_epoch > 0),
             stall: arguments.stalls.track(&writing::WRITING),
             arguments,
             writer,
@@ -230,13 +235,13 @@ impl Actor for PartitionLeader {
             is_saving_start: false,
             barriers: Vec::new(),
             isr_check_scheduled: false,
+            hand_over_timer: None,
             is_full: false,
             appended_ms: 0,
             lost,
-            doubtful_until: now + IN_FLIGHT * u32::from(has_predecessor),
             held_until: Duration::ZERO,
         };
-        leading.resume_transfer(&myself, &partition);
+        leading.resume_hand_over(&myself);
         leading.begin_guards()?;
         leading.publish_replicas();
         leading.publish();
@@ -291,10 +296,13 @@ impl Actor for PartitionLeader {
                 state.publish();
                 state.check_isr(&myself);
             }
-            LeaderMsg::BeginTransfer(reply) => {
-                state.arguments.restarts.begin_transfer(state.arguments.clock.monotonic());
-                state.begin_transfer(&myself);
-                let _ = reply.send(());
+            LeaderMsg::CheckHandOver => {
+                state.expire_hand_over(&myself);
+                state.publish();
+            }
+            LeaderMsg::Unreachable(follower) => {
+                state.decide.set_unreachable(follower);
+                state.check_isr(&myself);
             }
             LeaderMsg::Report(follower, report, _ticket) => state.report(&myself, follower, report),
             LeaderMsg::Altered(epoch, altered) => state.altered(&myself, epoch, altered),
@@ -334,6 +342,7 @@ impl Leading {
         let has_moved = self.arguments.view.move_high_watermark(high_watermark);
         let is_under_min_isr = self.decide.is_under_min_isr();
         self.arguments.view.publish_under_min_isr(is_under_min_isr);
+        self.arguments.view.publish_handed_over(self.decide.handed_over_to());
         let is_pair = done.len() == 1 && self.arguments.view.signal.registered() == 1;
         if is_pair
             && !is_under_min_isr
@@ -343,9 +352,9 @@ impl Leading {
             self.deferred_ack = done.pop();
         }
         for PendingAck { appended, reply } in done {
-            // The high watermark stands still below `min.insync.replicas`, but a duplicate of a committed batch or a
-            // held `acks=1` write can still become due.
-            let outcome = match is_under_min_isr {
+            // The high watermark stands still below `min.insync.replicas`, but a duplicate of a committed batch can
+            // still become due. A write above it is a held `acks=1` write, which needs no minimum.
+            let outcome = match is_under_min_isr && appended.last_offset < high_watermark {
                 true => Err(ErrorCode::NotEnoughReplicasAfterAppend.into()),
                 false => Ok(appended),
             };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use odeon_kernel::Slot;
+use odeon_kernel::{SharedClock, Slot};
 use odeon_metadata::PartitionImage;
 use odeon_model::config::TopicConfig;
 use odeon_model::{ErrorCode, NodeId, Offset, Uuid};
@@ -11,6 +11,8 @@ use odeon_records::PreparedBatch;
 use ractor::ActorRef;
 use tokio::sync::oneshot;
 
+use super::actor::LeaderArguments;
+use super::hand_over::HandOver;
 use super::message::{Acks, AppendError, Appended, Content, LeaderMsg, LeaderStatus, Origin};
 use super::mirror::MirrorWrite;
 use super::replicas::Report;
@@ -26,13 +28,22 @@ struct Shared {
     slot: Slot<LeaderMsg>,
     settings: Settings,
     batcher: Batcher,
+    hand_over: HandOver,
+    clock: SharedClock,
     /// The number of appends that have been sent. It wraps around.
     appends: AtomicU32,
 }
 
 impl LeaderHandle {
-    pub(super) fn new(slot: Slot<LeaderMsg>, settings: Settings, batcher: Batcher) -> Self {
-        Self(Arc::new(Shared { slot, settings, batcher, appends: AtomicU32::new(0) }))
+    pub(super) fn new(slot: Slot<LeaderMsg>, arguments: &LeaderArguments) -> Self {
+        Self(Arc::new(Shared {
+            slot,
+            settings: arguments.settings.clone(),
+            batcher: arguments.batcher.clone(),
+            hand_over: arguments.hand_over.clone(),
+            clock: arguments.clock.clone(),
+            appends: AtomicU32::new(0),
+        }))
     }
 
     /// Whether no append has been sent after the one with this number.
@@ -120,10 +131,22 @@ impl LeaderHandle {
         synced.ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Makes `acks=1` writes wait for the high watermark for some seconds, because another replica is about to be
-    /// elected. Returns false if no leader runs.
-    pub async fn begin_transfer(&self) -> bool {
-        self.ask(LeaderMsg::BeginTransfer).await.is_some()
+    /// Makes `acks=1` writes wait for the ISR, because another replica is about to be elected. It takes
+    /// effect before it returns, also while the actor restarts, and lasts for at most 15 s.
+    pub fn begin_hand_over(&self) {
+        self.0.hand_over.announce(self.0.clock.monotonic());
+        let _ = self.0.slot.cast(LeaderMsg::CheckHandOver);
+    }
+
+    /// Undoes one call of [`LeaderHandle::begin_hand_over`], because its election will not happen.
+    pub fn cancel_hand_over(&self) {
+        self.0.hand_over.withdraw();
+        let _ = self.0.slot.cast(LeaderMsg::CheckHandOver);
+    }
+
+    /// Reports that a follower's node has stopped fetching.
+    pub(crate) fn report_unreachable(&self, follower: NodeId) {
+        let _ = self.0.slot.cast(LeaderMsg::Unreachable(follower));
     }
 
     /// The leader's status, or `None` if no leader runs.

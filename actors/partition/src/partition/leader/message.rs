@@ -136,8 +136,10 @@ pub(super) enum LeaderMsg {
     },
     /// The replicas or the ISR have changed.
     SetReplicas(Arc<PartitionImage>),
-    /// Another replica is about to be elected. Reply once `acks=1` writes wait for the high watermark.
-    BeginTransfer(oneshot::Sender<()>),
+    /// An election was announced or cancelled, or its announcement has expired.
+    CheckHandOver,
+    /// A follower's node has not fetched for `replica.lag.time.max.ms`.
+    Unreachable(NodeId),
     /// A follower's position.
     Report(NodeId, Report, Ticket),
     /// The result of the ISR change that was requested at this partition epoch.

@@ -6,15 +6,15 @@
 //! joins the ISR    it has reached the high watermark, the start of this epoch and the leader's log start,
 //!                  and it does not lag
 //! leaves the ISR   it is behind the leader and has not caught up for replica.lag.time.max.ms; or it has lost
-//!                  committed records; or it is the leader and its disk is full
+//!                  committed records; or its node has stopped fetching; or it is the leader and its disk is full
 //! ```
 //!
 //! A replica's position is what it has synced in `fsync` mode, and otherwise what it has written. While an ISR change
 //! is pending, the high watermark waits for the members of both the old and the new ISR.
 //!
-//! # Handoff
+//! # Removing replicas
 //!
-//! A handoff delays the end of a reassignment until the replicas that stay are as good as those that it removes.
+//! A [`HandOver`] delays the end of a reassignment until the replicas that stay are as good as those that it removes.
 //!
 //! Being in sync is not enough. Only the leader may have the records that it acknowledged with `acks=1`, and in
 //! `page-cache` mode a new replica may have nothing on disk. So the leader notes its log end, and waits until the
@@ -27,6 +27,8 @@ use odeon_kernel::sim::{Bug, is_planted};
 use odeon_metadata::{PartitionImage, ReplicaChanges};
 use odeon_model::config::Durability;
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
+
+use super::hand_over::HandOver;
 
 /// A follower's reported offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +51,8 @@ struct Follower {
     caught_up_at: Duration,
     /// The log end at its last report, and when that came.
     last_report: (Offset, Duration),
+    /// Whether its node has stopped fetching since that report.
+    is_unreachable: bool,
 }
 
 /// The inputs of an ISR check.
@@ -100,11 +104,9 @@ pub(super) struct Replicas {
     changes: ReplicaChanges,
     /// Whether the metadata has eligible leader replicas.
     has_elr: bool,
-    handoff: Option<Handoff>,
+    pub(super) hand_over: HandOver,
     /// When the completion of a reassignment was last requested.
     completion_at: Option<Duration>,
-    /// Until when the election of another replica is expected.
-    transfer_until: Option<Duration>,
     /// A follower outside the ISR for which the high watermark waits, so that it can join.
     joining: Option<NodeId>,
     /// When the last such wait began.
@@ -132,8 +134,6 @@ const JOIN_TIME: Duration = Duration::from_secs(1);
 const JOIN_INTERVAL: Duration = Duration::from_secs(10);
 /// The time between two requests for a completion, which a controller of release 0.1.2 may accept without effect.
 const COMPLETION_BACKOFF: Duration = Duration::from_secs(1);
-/// How long `acks=1` writes wait for the high watermark after an election was announced.
-pub(super) const TRANSFER_TIME: Duration = Duration::from_secs(15);
 
 /// What the leader must do after an ISR check.
 #[derive(Debug)]
@@ -145,14 +145,6 @@ pub(super) struct IsrEffects {
     pub(super) ends_wait: bool,
     /// When to check again.
     pub(super) check_after: Option<Duration>,
-}
-
-/// The last step of a reassignment.
-#[derive(Debug, Clone, Copy)]
-struct Handoff {
-    /// The leader's log end at its start.
-    offset: Offset,
-    since: Duration,
 }
 
 impl Replicas {
@@ -169,9 +161,8 @@ impl Replicas {
             partition_epoch: partition.partition_epoch,
             changes: partition.replica_changes(),
             has_elr: !partition.elr.is_empty(),
-            handoff: None,
+            hand_over: HandOver::default(),
             completion_at: None,
-            transfer_until: None,
             joining: None,
             joining_since: None,
             requested: Vec::new(),
@@ -222,7 +213,7 @@ impl Replicas {
             self.all.clone_from(&partition.replicas);
             let changes = partition.replica_changes();
             if changes.removing != self.changes.removing {
-                self.handoff = None;
+                self.hand_over.end_removal_if(|_| true);
             }
             (self.changes, self.has_elr) = (changes, !partition.elr.is_empty());
             self.set_isr(partition.isr.clone(), partition.partition_epoch);
@@ -269,7 +260,8 @@ impl Replicas {
             // at its previous report, so it was caught up as of then.
             caught_up_at = caught_up_at.max(known.last_report.1);
         }
-        let follower = Follower { report, caught_up_at, last_report: (log_end, now) };
+        let follower =
+            Follower { report, caught_up_at, last_report: (log_end, now), is_unreachable: false };
         match self.followers.get_mut(&id) {
             Some(known) => **known = follower,
             None => drop(self.followers.insert(id, Box::new(follower))),
@@ -361,7 +353,7 @@ impl Replicas {
                     && follower.report.log_start >= self.log_start
                     && may_join(*id, follower.report.broker_epoch)
             };
-            !lost.contains(id) && keeps_up && (is_member || joins())
+            !lost.contains(id) && !follower.is_unreachable && keeps_up && (is_member || joins())
         };
         let mut wanted: Vec<NodeId> = self
             .all
@@ -372,9 +364,9 @@ impl Replicas {
                 false => in_sync(id),
             })
             .collect();
-        let completes = self.prepare_handoff(&mut wanted, check);
-        // A leader with a full disk still serves fetches, so it finishes its handoff before it resigns.
-        if self.handoff.is_some()
+        let completes = self.prepare_removal(&mut wanted, check);
+        // A leader with a full disk still serves fetches, so it finishes its hand-over before it resigns.
+        if self.removal_offset().is_some()
             && !completes
             && check.health == LogHealth::Full
             && lost == [self.own]
@@ -399,7 +391,8 @@ impl Replicas {
             follower.map_or(-1, |follower| follower.report.broker_epoch)
         };
         let isr = wanted.iter().map(|id| (*id, epoch(id))).collect();
-        let defers_completion = self.handoff.is_some() && !completes && wanted.contains(&self.own);
+        let defers_completion =
+            self.removal_offset().is_some() && !completes && wanted.contains(&self.own);
         Some(IsrRequest { isr, lost, defers_completion })
     }
 
@@ -471,9 +464,9 @@ impl Replicas {
         self.isr.iter().any(lags)
     }
 
-    /// The offset up to which the followers must sync their logs, during a handoff.
-    pub(super) fn handoff_offset(&self) -> Option<Offset> {
-        self.handoff.map(|handoff| handoff.offset)
+    /// The offset up to which the followers must sync their logs, before replicas are removed.
+    pub(super) fn removal_offset(&self) -> Option<Offset> {
+        self.hand_over.removal_offset()
     }
 
     /// Checks the ISR. `may_join` says whether a broker is active in a broker epoch.
@@ -482,18 +475,16 @@ impl Replicas {
         check: &IsrCheck,
         may_join: impl Fn(NodeId, BrokerEpoch) -> bool,
     ) -> IsrEffects {
-        let (joining, had_handoff) = (self.joining, self.handoff.is_some());
+        let joining = self.joining;
+        let was_removing = self.removal_offset().is_some();
         let timers = (self.joining_since, self.completion_at);
-        let expired = self.transfer_until.take_if(|until| *until <= check.now);
         self.choose_joining(check);
         let request = self.isr_request(check, may_join);
         let has_new_timer = timers != (self.joining_since, self.completion_at);
         IsrEffects {
             request,
-            sync_to: self.handoff_offset().filter(|_| !had_handoff),
-            ends_wait: expired.is_some()
-                || joining != self.joining
-                || had_handoff && self.handoff.is_none(),
+            sync_to: self.removal_offset().filter(|_| !was_removing),
+            ends_wait: joining != self.joining || was_removing && self.removal_offset().is_none(),
             check_after: has_new_timer.then_some(JOIN_TIME.max(COMPLETION_BACKOFF)),
         }
     }
@@ -507,9 +498,10 @@ impl Replicas {
         is_due
     }
 
-    /// Expects the election of another replica.
-    pub(super) fn begin_transfer(&mut self, now: Duration) {
-        self.transfer_until = Some(now + TRANSFER_TIME);
+    pub(super) fn set_unreachable(&mut self, id: NodeId) {
+        if let Some(follower) = self.followers.get_mut(&id) {
+            follower.is_unreachable = true;
+        }
     }
 
     /// Lets the high watermark wait for a follower that is one fetch behind. Under a steady load, it would otherwise
@@ -534,15 +526,14 @@ impl Replicas {
         }
     }
 
-    /// Whether this replica may be removed or replaced at any moment.
+    /// Whether this replica may be removed at any moment.
     pub(super) fn is_leaving(&self) -> bool {
-        self.transfer_until.is_some()
-            || (self.handoff.is_some() || self.is_unknown)
-                && self.changes.removing.contains(&self.own)
+        self.changes.removing.contains(&self.own)
+            && (self.is_unknown || self.removal_offset().is_some())
     }
 
     /// Returns whether a request for `wanted` removes replicas. While that is too early, no replica joins.
-    fn prepare_handoff(&mut self, wanted: &mut Vec<NodeId>, check: &IsrCheck) -> bool {
+    fn prepare_removal(&mut self, wanted: &mut Vec<NodeId>, check: &IsrCheck) -> bool {
         let removing = &self.changes.removing;
         let is_needed = removing.contains(&self.own)
             || !removing.is_empty() && check.durability == Durability::PageCache;
@@ -550,13 +541,12 @@ impl Replicas {
         if !is_needed || !can_complete {
             // Under load, a follower reaches the high watermark only with some of its reports.
             let continues = is_needed && self.isr.len() >= check.min_insync;
-            self.handoff.take_if(|handoff| {
-                !continues || check.now.saturating_sub(handoff.since) > check.lag_max
+            self.hand_over.end_removal_if(|since| {
+                !continues || check.now.saturating_sub(since) > check.lag_max
             });
             return can_complete && !removing.is_empty();
         }
-        let Handoff { offset, .. } =
-            *self.handoff.get_or_insert(Handoff { offset: check.log_end, since: check.now });
+        let offset = self.hand_over.begin_removal(check.log_end, check.now);
         let has_synced =
             |id: &NodeId| self.followers.get(id).is_some_and(|one| one.report.flushed >= offset);
         let is_ready =

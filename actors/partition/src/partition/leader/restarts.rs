@@ -1,12 +1,10 @@
-//! What a leader remembers across restarts: their number, which can make it resign, and an announced election.
+//! Counts a leader's restarts, which can make it resign.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use odeon_kernel::locks;
-
-use super::replicas::TRANSFER_TIME;
 
 /// The number of restarts that are tolerated within [`WINDOW`].
 const RESTARTS_MAX: usize = 3;
@@ -16,8 +14,6 @@ const WINDOW: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct Restarts {
     starts: Mutex<VecDeque<Duration>>,
-    /// Until when the election of another replica is expected.
-    transfer_until: Mutex<Duration>,
 }
 
 impl Restarts {
@@ -32,15 +28,6 @@ impl Restarts {
             starts.pop_front();
         }
         starts.len() - 1 > RESTARTS_MAX
-    }
-
-    /// Records that the election of another replica was announced.
-    pub(super) fn begin_transfer(&self, now: Duration) {
-        *locks::lock(&self.transfer_until) = now + TRANSFER_TIME;
-    }
-
-    pub(super) fn is_transferring(&self, now: Duration) -> bool {
-        now < *locks::lock(&self.transfer_until)
     }
 }
 

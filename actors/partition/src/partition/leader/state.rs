@@ -10,6 +10,7 @@ use odeon_metadata::PartitionImage;
 use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
 
+use super::hand_over::HandOver;
 use super::message::Acks;
 use super::replicas::{IsrCheck, IsrEffects, LogHealth, Replicas, Report};
 
@@ -17,7 +18,7 @@ use super::replicas::{IsrCheck, IsrEffects, LogHealth, Replicas, Report};
 #[derive(Debug)]
 pub(super) struct Pending<R> {
     pub(super) last_offset: Offset,
-    /// Whether this is an `acks=1` write, which waits only while the leader is being removed.
+    /// Whether this is an `acks=1` write, which waits only during a hand-over.
     is_held: bool,
     pub(super) reply: R,
 }
@@ -165,11 +166,33 @@ impl<R> LeaderState<R> {
         self.replicas.check_isr(&check, may_join)
     }
 
-    /// Expects the election of another replica. Below `min.insync.replicas`, a held write would wait in vain.
-    pub(super) fn begin_transfer(&mut self, now: Duration) {
-        if !self.is_under_min_isr() {
-            self.replicas.begin_transfer(now);
+    /// Adopts the hand-over state that the leader's incarnations share.
+    pub(super) fn resume_hand_over(&mut self, hand_over: HandOver) {
+        hand_over.resume(self.log_end);
+        self.replicas.hand_over = hand_over;
+    }
+
+    /// Whether another replica may be elected at any moment.
+    fn holds_writes(&self) -> bool {
+        let replicas = &self.replicas;
+        replicas.is_leaving() || replicas.all().len() > 1 && replicas.hand_over.is_announced()
+    }
+
+    /// The offset that a hand-over has brought to the whole ISR. It is the high watermark, unless that stands still
+    /// below `min.insync.replicas`.
+    pub(super) fn handed_over_to(&self) -> Offset {
+        if self.is_under_min_isr()
+            && self.replicas.hand_over.is_announced()
+            && let Some(end) = self.replicas.replicated_to(self.position(), self.rules.durability)
+        {
+            return end;
         }
+        self.high_watermark
+    }
+
+    /// Keeps a follower out of the ISR until its next report.
+    pub(super) fn set_unreachable(&mut self, id: NodeId) {
+        self.replicas.set_unreachable(id);
     }
 
     /// The ISR change was rejected, or its outcome is unknown.
@@ -235,9 +258,9 @@ impl<R> LeaderState<R> {
         self.pending.push_back(Pending { last_offset, is_held: false, reply });
     }
 
-    /// Returns the acknowledgement of an `acks=1` write, unless it must wait because the leader is being removed.
+    /// Returns the acknowledgement of an `acks=1` write, unless it must wait because of a hand-over.
     pub(super) fn acknowledge(&mut self, last_offset: Offset, reply: R) -> Option<R> {
-        if !self.replicas.is_leaving() {
+        if !self.holds_writes() {
             return Some(reply);
         }
         self.pending.push_back(Pending { last_offset, is_held: true, reply });
@@ -277,12 +300,13 @@ impl<R> LeaderState<R> {
     /// Advances the high watermark, and returns the acknowledgements that are due, in order.
     pub(super) fn advance(&mut self) -> impl Iterator<Item = R> + '_ {
         self.raise_high_watermark();
-        let (high_watermark, stays) = (self.high_watermark, !self.replicas.is_leaving());
+        let high_watermark = self.high_watermark;
+        let held_from = if self.holds_writes() { self.handed_over_to() } else { Offset::MAX };
         // A duplicate waits for its original's offset, so the queue is not sorted. Scanning it is cheap, because it
         // holds only the requests in flight.
         let (done, waiting) =
             std::mem::take(&mut self.pending).into_iter().partition::<Vec<_>, _>(|pending| {
-                pending.last_offset < high_watermark || pending.is_held && stays
+                pending.last_offset < if pending.is_held { held_from } else { high_watermark }
             });
         self.pending = waiting.into();
         done.into_iter().map(|pending| pending.reply)

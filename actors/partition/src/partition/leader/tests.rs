@@ -435,3 +435,16 @@ fn a_replica_that_lacks_committed_records_is_lost_and_a_corrupt_leader_resigns()
     let asked = state.check_isr(LAG, NOW, LogHealth::Corrupt, no_replica).request;
     assert_eq!(asked, None, "no other replica can lead");
 }
+
+#[test]
+fn an_unreachable_follower_of_an_idle_log_leaves_the_isr_until_it_reports() {
+    let mut state = three(Durability::Fsync, &[1, 2, 3]);
+    state.report(2, at(0, 0), NOW);
+    state.report(3, at(0, 0), NOW);
+    state.set_unreachable(3);
+    assert_eq!(wanted(&mut state, NOW, |_, _| true), Some(vec![(1, -1), (2, 7)]));
+    state.set_isr(vec![1, 2], 1, None);
+    assert_eq!(wanted(&mut state, NOW, |_, _| true), None);
+    state.report(3, at(0, 0), NOW);
+    assert_eq!(wanted(&mut state, NOW, |_, _| true), Some(vec![(1, -1), (2, 7), (3, 7)]));
+}

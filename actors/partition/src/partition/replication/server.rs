@@ -5,7 +5,7 @@
 //! Each node has at most one session: a new one ends the previous one.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ use crate::partition::view::PartitionView;
 use crate::partition::{Route, RoutingTable};
 use crate::quota::{ReplicaQuota, Throttle};
 
+mod expiry;
 mod reading;
 mod sessions;
 #[cfg(test)]
@@ -64,6 +65,8 @@ struct Session {
     queue: Arc<Queue>,
     entries: Mutex<BTreeMap<Key, Entry>>,
     watermarks: Mutex<DeferredWatermarks>,
+    /// The checks for expiry since its last request.
+    idle_checks: AtomicU32,
 }
 
 #[derive(Debug)]
@@ -144,6 +147,7 @@ impl ReplicaServer {
             node,
             queue: Arc::default(),
             watermarks: Mutex::default(),
+            idle_checks: AtomicU32::new(0),
             entries: Mutex::default(),
         });
         if let Some(older) = sessions.insert(node, session.clone()) {
@@ -153,6 +157,7 @@ impl ReplicaServer {
     }
 
     fn take(&self, session: &Arc<Session>, progress: Progress) {
+        session.idle_checks.store(0, Ordering::Relaxed);
         let _sending = self.inner.routing.batcher().ticket();
         let mut entries = session.entries();
         let sequence = progress.sequence;

@@ -5,6 +5,7 @@ use odeon_actors::controller::{
 };
 use odeon_metadata::ConfigResource;
 use odeon_model::config::AlterOp;
+use odeon_model::goal::{GoalRequest, Goals};
 use odeon_model::{ErrorCode, mirror};
 
 use crate::audit::AuditEvent;
@@ -113,10 +114,11 @@ pub(super) async fn reassign(
     context: &RequestContext,
     requested: Vec<Reassignment>,
     may_change_replication_factor: bool,
+    rate: Option<u64>,
 ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
     let audited = (context.gateway.audit.records_changes()).then(|| requested.clone());
     let controller = &context.node().controller;
-    let results = controller.reassign(requested, may_change_replication_factor).await;
+    let results = controller.reassign_at(requested, may_change_replication_factor, rate).await;
     for (position, change) in audited.iter().flatten().enumerate() {
         let event = match change.replicas {
             Some(_) => "reassignment_started",
@@ -131,6 +133,20 @@ pub(super) async fn reassign(
         });
     }
     results
+}
+
+/// Lists or changes the goals.
+pub(super) async fn goals(
+    context: &RequestContext,
+    request: GoalRequest,
+) -> Result<Goals, Refusal> {
+    let result = context.node().controller.goals(request.clone()).await;
+    if request != GoalRequest::List {
+        outcome(context, "goals_changed", &result, |event| {
+            event.with("change", format_args!("{request:?}"))
+        });
+    }
+    result
 }
 
 /// Adds the fields that name a partition.

@@ -256,13 +256,14 @@ impl TopicSettings {
 }
 
 /// The timestamp of the first batch in a partition directory; `None` if it has no batches. Blocks.
-pub(super) fn oldest_timestamp_ms(disk: &SharedDisk, dir: &Path) -> Option<i64> {
-    let files = disk.read_dir(dir).ok()?;
-    let mut segments = files.iter().filter(|file| file.name.ends_with(".log"));
-    segments.find_map(|segment| {
-        let file = disk.open(&dir.join(&segment.name), OpenMode::Read).ok()?;
+pub(super) fn oldest_timestamp_ms(disk: &SharedDisk, dir: &Path) -> std::io::Result<Option<i64>> {
+    for segment in disk.read_dir(dir)?.iter().filter(|file| file.name.ends_with(".log")) {
+        let file = disk.open(&dir.join(&segment.name), OpenMode::Read)?;
         let mut head = [0; HEADER_BYTES];
-        let read = file.read_at(&mut head, 0).ok()?;
-        Some(BatchHeader::parse(head.get(..read)?).ok()?.max_timestamp)
-    })
+        let read = file.read_at(&mut head, 0)?;
+        if let Ok(header) = BatchHeader::parse(&head[..read]) {
+            return Ok(Some(header.max_timestamp));
+        }
+    }
+    Ok(None)
 }

@@ -108,6 +108,9 @@ impl KafkaMetadata {
                 Err(BadBatch::Incomplete) => {
                     return Err(format!("the batch at byte {position} is incomplete"));
                 }
+                Err(BadBatch::Unreadable(error)) => {
+                    return Err(format!("the read at byte {position} failed: {error}"));
+                }
                 Err(BadBatch::Corrupt(why)) => return Err(format!("at byte {position}: {why}")),
             };
             // The checksum does not cover the base offset, and Kafka never compacts this log.
@@ -202,6 +205,8 @@ pub(super) enum BadBatch {
     /// What a writer that was killed can leave at the end of a file.
     Incomplete,
     Corrupt(String),
+    /// The read failed, so the batch may be intact.
+    Unreadable(std::io::Error),
 }
 
 pub(super) fn read_batch(
@@ -214,7 +219,7 @@ pub(super) fn read_batch(
         match file.read_at(&mut bytes, position) {
             Ok(read) if read == size => Ok(bytes),
             Ok(_) => Err(BadBatch::Incomplete),
-            Err(error) => Err(BadBatch::Corrupt(error.to_string())),
+            Err(error) => Err(BadBatch::Unreadable(error)),
         }
     };
     let head = read(HEADER_BYTES)?;

@@ -120,6 +120,7 @@ fn replay(
             let (header, batch) = match read_batch(&*file, position, len) {
                 Ok(read) => read,
                 Err(BadBatch::Incomplete) => break,
+                Err(BadBatch::Unreadable(error)) => return Err(error.into()),
                 Err(BadBatch::Corrupt(why)) => return Err(why.into()),
             };
             for record in records(&batch, Limits::default()) {

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use odeon_kernel::{MemoryDisk, Rng, Seams, SharedDisk};
+use odeon_kernel::sim::{DiskFault, DiskOp, SimDisk};
+use odeon_kernel::{MemoryDisk, OpenMode, Rng, Seams, SharedDisk};
 use odeon_log::LogSource;
 use odeon_metadata::MetadataRecord;
 use odeon_model::Uuid;
@@ -15,6 +16,7 @@ use odeon_schema::metadata::{
 };
 
 use super::configs::{Candidate, SourceCluster, TopicSettings};
+use super::kafka_log::{BadBatch, read_batch};
 
 const ID: Uuid = Uuid([1; 16]);
 const LOG: &str = "/k/__cluster_metadata-0/00000000000000000000.log";
@@ -211,4 +213,13 @@ fn a_missing_or_mutated_log_gives_the_right_settings_or_keeps_everything() {
         let is_safe = settings.configs == everything && !settings.notes.is_empty();
         assert!(is_safe || settings.configs == map("retention.ms=1"), "byte {at}: {settings:?}");
     }
+}
+
+#[test]
+fn a_failed_read_is_neither_corruption_nor_the_end_of_the_log() {
+    let faulty = SimDisk::new(Seams::real().clock);
+    let disk: SharedDisk = Arc::new(faulty.clone());
+    let file = disk.open(Path::new("/segment"), OpenMode::Create).unwrap();
+    faulty.fail(DiskFault::next(DiskOp::Read));
+    assert!(matches!(read_batch(&*file, 0, 100), Err(BadBatch::Unreadable(_))));
 }

@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use odeon_actors::controller::recovered_image;
+use odeon_actors::controller::{note_recovery, recovered_image};
 use odeon_kernel::disk::DirLock;
-use odeon_kernel::{OpenMode, Rng, SharedDisk};
-use odeon_log::MetaProperties;
+use odeon_kernel::{Clock, OpenMode, Rng, SharedDisk, SystemClock};
+use odeon_log::{JournalView, MetaProperties};
 use odeon_mesh::{is_successor, successor_id};
 use odeon_metadata::{MetadataImage, Position, entry, snapshot};
 use odeon_model::config::BrokerConfig;
@@ -55,8 +55,24 @@ impl Node {
         into: Option<&str>,
         rng: &Rng,
     ) -> io::Result<String> {
+        Self::recover_at(config, disk, into, rng, SystemClock::new().now_ms())
+    }
+
+    /// Like [`Self::recover_on`], at a time in milliseconds since 1970.
+    #[doc(hidden)]
+    pub fn recover_at(
+        config: &BrokerConfig,
+        disk: &SharedDisk,
+        into: Option<&str>,
+        rng: &Rng,
+        now_ms: i64,
+    ) -> io::Result<String> {
         let node = Survivor::lock(config, disk)?;
-        node.commit(&Survivor::plan(&node.metadata()?, into, rng)?)?;
+        let mut image = Survivor::plan(&node.metadata()?, into, rng)?;
+        if into.is_none() {
+            note_recovery(&mut image, now_ms);
+        }
+        node.commit(&image)?;
         node.complete(rng)
     }
 }
@@ -144,6 +160,17 @@ impl<'a> Survivor<'a> {
         Ok(names)
     }
 
+    /// Returns the directories whose journal may lack acknowledged records. The next start replays the journals.
+    pub fn damaged_journals(&self) -> io::Result<Vec<PathBuf>> {
+        let mut damaged = Vec::new();
+        for (dir, _) in &self.dirs {
+            if JournalView::read(self.disk, dir).map_err(io::Error::other)?.is_damaged() {
+                damaged.push(dir.clone());
+            }
+        }
+        Ok(damaged)
+    }
+
     /// Returns the node's next metadata: that of a new cluster, or an empty image of the recovered cluster `into`.
     pub fn plan(stale: &MetadataImage, into: Option<&str>, rng: &Rng) -> io::Result<MetadataImage> {
         let (old_id, Position { index, term }) = (stale.cluster_id(), stale.position());
@@ -225,7 +252,8 @@ fn identity(disk: &SharedDisk, dir: &Path) -> io::Result<MetaProperties> {
 fn unusable(dir: &Path, problem: &str) -> io::Error {
     io::Error::other(format!(
         "{}/meta.properties {problem}. If this is the node's directory and its disk is mounted, start the node once \
-         to rebuild the file",
+         to rebuild the file. If no node has the metadata log any more, import the topics into a new cluster with \
+         `odeon topic adopt LOG_DIR --all --data NEW_DIR`",
         dir.display()
     ))
 }

@@ -3,6 +3,8 @@
 use odeon_model::{ErrorCode, TopicId};
 
 use super::*;
+use crate::admin::health::balancer::Report;
+use crate::admin::health::full_disks::unwritable;
 use crate::{Broker, ClientError, HostPort, Partition};
 
 /// Topic `t`, with `min.insync.replicas=2`, on brokers 1 to 4.
@@ -201,7 +203,7 @@ fn the_balancer_is_suggested_only_where_another_mode_would_help() {
             excluded: excluded.to_vec(),
             ..Default::default()
         };
-        facts.observations().hints(&status).join("\n")
+        facts.observations().hints(&Report { status, ..Report::default() }).join("\n")
     };
     let mut facts = Facts::new(&[(&[1, 2, 3], &[1, 2]), (&[1, 2, 3], &[1, 2])]);
     assert!(hints(&facts, "repair", &[]).contains("mode=balance` would give node 4"));
@@ -217,4 +219,51 @@ fn the_balancer_is_suggested_only_where_another_mode_would_help() {
     }
     let text = hints(&facts, "repair", &[]);
     assert!(text.starts_with("Node 4 has no broker.rack") && !text.contains("its share"));
+}
+
+fn report(drained: &[NodeId], decommissioned: &[NodeId]) -> Report {
+    let restrictions = serde_json::json!({"decommissioned": decommissioned});
+    let report =
+        serde_json::json!({"mode": "off", "excluded": drained, "restrictions": restrictions});
+    serde_json::from_value(report).unwrap()
+}
+
+#[test]
+fn nodes_out_of_service_are_named_and_are_offered_no_replicas() {
+    let mut facts = Facts::new(&[(&[1, 2, 3], &[1, 2]), (&[1, 2, 3], &[1, 2])]);
+    assert_eq!(facts.observations().hints(&report(&[], &[4])).concat(), "");
+    facts.brokers[2].fenced = true;
+    let hints = facts.observations().out_of_service(&report(&[2, 3, 4, 9], &[4]));
+    let states: Vec<_> = hints.iter().filter_map(|hint| hint.split(['.', ',']).next()).collect();
+    assert_eq!(
+        states,
+        ["Node 2 is drained", "Node 3 is drained and down", "Node 4 is decommissioned"]
+    );
+}
+
+#[test]
+fn a_shared_rack_is_a_problem_until_an_available_rack_has_a_complete_copy() {
+    let mut facts = Facts::new(&[(&[1, 2, 4], &[1]), (&[1, 2], &[1]), (&[1, 2, 3, 4], &[1])]);
+    let short = |observations: Observations<'_>, decommissioned: &[NodeId]| {
+        let problem = observations.rack_spread(&report(&[], decommissioned));
+        problem.map_or_else(String::new, |problem| list(&problem.partitions))
+    };
+    assert_eq!(short(facts.observations(), &[]), "");
+    for (one, rack) in facts.brokers.iter_mut().zip(["a", "b", "c", "a"]) {
+        one.broker.rack = Some(rack.to_owned());
+    }
+    assert_eq!(short(facts.observations(), &[]), "t-0");
+    let adding = BTreeMap::from([(TopicPartition::new("t", 2), vec![3])]);
+    assert_eq!(short(Observations { adding, ..facts.observations() }, &[]), "t-0, t-2");
+    assert_eq!(short(facts.observations(), &[3]), "");
+    assert!(facts.observations().rack_spread(&report(&[3], &[])).is_none());
+    facts.brokers[2].fenced = true;
+    assert_eq!(short(facts.observations(), &[]), "");
+}
+
+#[test]
+fn a_full_disk_stops_only_partitions_without_an_in_sync_replica_that_has_space() {
+    let facts = Facts::new(&[(&[1, 2], &[1]), (&[1, 2], &[1, 2]), (&[1], &[1])]);
+    let full = BTreeSet::from([0, 1].map(|index| (1, TopicPartition::new("t", index))));
+    assert_eq!(list(&unwritable(&facts.topics, &full).unwrap().partitions), "t-0");
 }

@@ -38,14 +38,10 @@ impl Following {
         part: &Part,
         offset: i64,
     ) -> Result<(), LogError> {
-        let (log, pending) = (self.arguments.log.clone(), &self.arguments.view.loss);
-        let committed = log.view().log_start()..log.view().high_watermark();
-        let lost = lost_by_truncation(
-            part,
-            offset,
-            committed,
-            self.arguments.config.cleanup_policy.compact,
-        );
+        let log = self.arguments.log.clone();
+        let pending = &self.arguments.view.loss;
+        let lost = self.lost_at(part, offset);
+        let mut recorded_end = None;
         if !lost.is_empty() && !is_planted(Bug::UncomparedLogs) {
             // An unclean election explains only the loss of records that were written before it.
             let unclean_epoch = self.metadata().and_then(|partition| partition.unclean_epoch);
@@ -66,11 +62,37 @@ impl Following {
                 self.retry_later(myself);
                 return Ok(());
             }
+            recorded_end = Some(lost.end);
             self.arguments.blocking.run(move || log.record_loss(lost)).await?;
         }
         pending.set_conflict(None);
         self.save_conflict(None).await?;
+        let lost = self.lost_at(part, offset);
+        assert!(
+            lost.is_empty() || Some(lost.end) <= recorded_end || is_planted(Bug::UncomparedLogs),
+            "a truncation of {} would lose the committed offsets {lost:?} without a report",
+            self.arguments.log.partition()
+        );
         self.truncate(offset).await
+    }
+
+    /// The committed records that a truncation at `offset` would lose now.
+    fn lost_at(&self, part: &Part, offset: i64) -> Range<i64> {
+        let view = self.arguments.log.view();
+        // Retention raises the log start first, so in this order its deletions never count as lost.
+        let high_watermark = view.high_watermark();
+        let is_compacted = self.arguments.config.cleanup_policy.compact;
+        lost_by_truncation(part, offset, view.log_start()..high_watermark, is_compacted)
+    }
+
+    /// Asserts that the log has no record from `start` on, so that it may be replaced by one that begins there.
+    fn assert_ends_before(&self, start: i64) {
+        let log = &self.arguments.log;
+        assert!(
+            log.view().log_end() <= start || log.reader().size_bytes() == 0,
+            "restarting {} at offset {start} would discard later records",
+            log.partition()
+        );
     }
 
     /// Stores a conflict, so that the records are kept if the replica is moved while this broker is down.
@@ -174,6 +196,7 @@ impl Following {
             "follower is restarting its log at the given offset; remote storage has the earlier records"
         );
         let message = "followers are restarting their logs; remote storage has the earlier records";
+        self.assert_ends_before(head.local_start);
         self.note_at(message, head.local_start);
         let mut writer = self.writer.clone();
         self.arguments.blocking.run(move || writer.install_head(&head)).await?;
@@ -182,7 +205,13 @@ impl Following {
         Ok(())
     }
 
+    /// Restarts a log that has no record from `offset` on.
     pub(super) async fn start_at(&mut self, offset: i64) -> Result<(), LogError> {
+        self.assert_ends_before(offset);
+        self.discard_and_start_at(offset).await
+    }
+
+    async fn discard_and_start_at(&mut self, offset: i64) -> Result<(), LogError> {
         tracing::debug!(
             partition = %self.arguments.log.partition(),
             offset,
@@ -246,7 +275,7 @@ impl Following {
             self.arguments.log.partition(),
         );
         self.state = Default::default();
-        self.start_at(part.log_start).await?;
+        self.discard_and_start_at(part.log_start).await?;
         self.save_start(myself);
         self.report_position();
         Ok(())

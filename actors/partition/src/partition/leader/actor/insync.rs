@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_actors_controller::restrictions::has_failed_directory;
-use odeon_kernel::spawn;
+use odeon_kernel::{TaskGuard, spawn};
 use odeon_metadata::PartitionImage;
 use odeon_model::NodeId;
 use ractor::ActorRef;
@@ -14,7 +14,7 @@ use ractor::ActorRef;
 use super::{LeaderArguments, LeaderMsg, Leading};
 use crate::controller::PartitionAlteration;
 use crate::partition::isr::Altered;
-use crate::partition::leader::replicas::{IsrRequest, LogHealth, Report, TRANSFER_TIME};
+use crate::partition::leader::replicas::{IsrRequest, LogHealth, Report};
 use crate::partition::summaries::Event;
 
 /// The backoff after a failed ISR change.
@@ -141,25 +141,32 @@ impl Leading {
         self.schedule_lag_check(myself);
     }
 
-    pub(super) fn begin_transfer(&mut self, myself: &ActorRef<LeaderMsg>) {
-        self.decide.begin_transfer(self.arguments.clock.monotonic());
-        // This timer may be too late for a check of the lag, so it does not replace one.
-        let was_scheduled = self.isr_check_scheduled;
-        self.schedule_isr_check(myself, TRANSFER_TIME);
-        self.isr_check_scheduled = was_scheduled;
+    /// Ends the hold of an announced election if it has expired, and otherwise sets the timer for that.
+    pub(super) fn expire_hand_over(&mut self, myself: &ActorRef<LeaderMsg>) {
+        let LeaderArguments { hand_over, clock, .. } = &self.arguments;
+        self.hand_over_timer = hand_over.expire(clock.monotonic()).map(|remaining| {
+            let sleep = clock.sleep(remaining);
+            let myself = myself.clone();
+            TaskGuard::spawn(async move {
+                sleep.await;
+                let _ = myself.cast(LeaderMsg::CheckHandOver);
+            })
+        });
     }
 
-    /// Makes a restarted leader hold `acks=1` writes if an election was announced or has happened, because the next
-    /// leader would lack them.
-    pub(super) fn resume_transfer(
-        &mut self,
-        myself: &ActorRef<LeaderMsg>,
-        current: &PartitionImage,
-    ) {
-        let LeaderArguments { leader_epoch, restarts, clock, .. } = &self.arguments;
-        if current.leader_epoch > *leader_epoch || restarts.is_transferring(clock.monotonic()) {
-            self.begin_transfer(myself);
+    /// Continues the previous incarnation's hand-over. A leader that has been replaced meanwhile holds `acks=1` writes
+    /// too, because its successor would lack them.
+    pub(super) fn resume_hand_over(&mut self, myself: &ActorRef<LeaderMsg>) {
+        let LeaderArguments { leader_epoch, hand_over, changer, clock, view, .. } = &self.arguments;
+        self.decide.resume_hand_over(hand_over.clone());
+        let current = changer.partition(view.topic_id, view.partition);
+        if current.is_some_and(|current| current.leader_epoch > *leader_epoch) {
+            hand_over.announce(clock.monotonic());
         }
+        if let Some(offset) = hand_over.removal_offset() {
+            view.request_sync(offset);
+        }
+        self.expire_hand_over(myself);
     }
 
     fn log_isr_change(&self, wanted: &IsrRequest) {
@@ -215,10 +222,10 @@ impl Leading {
         }
     }
 
-    /// Schedules an ISR check if a member is behind or a handoff is in progress, and no check is scheduled.
+    /// Schedules an ISR check if a member is behind or a removal is in progress, and no check is scheduled.
     pub(super) fn schedule_lag_check(&mut self, myself: &ActorRef<LeaderMsg>) {
-        let hands_off = self.decide.replicas().handoff_offset().is_some();
-        if !self.isr_check_scheduled && (hands_off || self.decide.has_lagging_member()) {
+        let is_removing = self.decide.replicas().removal_offset().is_some();
+        if !self.isr_check_scheduled && (is_removing || self.decide.has_lagging_member()) {
             let wait = (self.arguments.lag_max / 2).max(Duration::from_millis(10));
             self.schedule_isr_check(myself, wait);
         }

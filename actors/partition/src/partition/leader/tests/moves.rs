@@ -1,6 +1,7 @@
 //! The leader of a partition whose only replica moves from node 1 to node 2.
 
 use super::*;
+use crate::partition::leader::hand_over::{HOLD_TIME, HandOver};
 
 fn moving(durability: Durability) -> LeaderState<i64> {
     let moving = PartitionImage {
@@ -44,7 +45,7 @@ fn the_move_completes_only_when_the_copy_has_every_acknowledged_record() {
 fn a_copy_in_the_page_cache_is_synced_before_it_replaces_the_original() {
     let mut state = moving(Durability::PageCache);
     assert!(!requests_change(&mut state, at(10, 0)));
-    assert_eq!(state.replicas().handoff_offset(), Some(10));
+    assert_eq!(state.replicas().removal_offset(), Some(10));
     assert!(requests_change(&mut state, at(10, 10)));
 }
 
@@ -126,14 +127,55 @@ fn a_replaced_move_starts_a_new_handoff() {
     assert_eq!(effects.sync_to, Some(14));
 }
 
-#[test]
-fn an_announced_election_holds_acknowledgements_for_a_limited_time() {
+/// A leader that started after an election was announced, and holds the write at offset 0.
+fn holding(hand_over: &HandOver) -> LeaderState<i64> {
+    hand_over.announce(NOW);
     let mut state = three(Durability::Fsync, &[1, 2, 3]);
-    state.begin_transfer(NOW);
+    state.resume_hand_over(hand_over.clone());
     state.written(1, NOW);
     assert_eq!(state.acknowledge(0, 0), None);
+    state
+}
+
+#[test]
+fn an_announced_election_holds_acknowledgements_for_a_limited_time() {
+    let hand_over = HandOver::default();
+    let mut state = holding(&hand_over);
+    assert_eq!(hand_over.expire(NOW), Some(HOLD_TIME));
     assert_eq!(answered(&mut state), [0; 0]);
-    let later = NOW + crate::partition::leader::replicas::TRANSFER_TIME;
-    assert!(state.check_isr(LAG, later, LogHealth::Healthy, |_, _| true).ends_wait);
+    assert_eq!(hand_over.expire(NOW + HOLD_TIME), None);
     assert_eq!(answered(&mut state), [0]);
+}
+
+#[test]
+fn a_hold_ends_when_the_last_of_its_elections_fails() {
+    let hand_over = HandOver::default();
+    let mut state = holding(&hand_over);
+    hand_over.announce(NOW);
+    hand_over.withdraw();
+    assert_eq!(answered(&mut state), [0; 0]);
+    hand_over.withdraw();
+    assert_eq!(answered(&mut state), [0]);
+}
+
+#[test]
+fn a_held_write_waits_for_an_isr_that_is_too_small_to_commit() {
+    let mut state = holding(&HandOver::default());
+    state.set_isr(vec![1, 2], 1, Some(3));
+    state.synced(1);
+    assert_eq!(answered(&mut state), [0; 0]);
+    state.report(2, at(1, 1), NOW);
+    assert_eq!(answered(&mut state), [0]);
+    assert_eq!(state.high_watermark(), 0);
+}
+
+#[test]
+fn a_restarted_leader_continues_its_removal_from_its_log_end() {
+    let hand_over = HandOver::default();
+    hand_over.begin_removal(12, NOW);
+    let mut state = moving(Durability::Fsync);
+    state.resume_hand_over(hand_over);
+    state.written(11, NOW);
+    assert_eq!(state.acknowledge(10, 10), None);
+    assert!(requests_change(&mut state, at(10, 10)));
 }

@@ -16,6 +16,7 @@ fn a_response_from_an_older_epoch_does_not_change_the_followers_entry() {
         queue: Arc::default(),
         entries: Mutex::default(),
         watermarks: Mutex::default(),
+        idle_checks: Default::default(),
     };
     let key = (Uuid::ONE, 0);
     let record_position = |leader_epoch| {
