@@ -34,6 +34,8 @@ pub fn of(setup: &Setup, actions: &[Action], faults: &[Fault]) -> Features {
         ("tombstones=long", !setup.has_short_retention),
         ("two-directories", setup.log_dirs.contains(',')),
         ("excluded-node", setup.excluded.is_some()),
+        ("overlaps", setup.has_overlaps),
+        ("lost-rack", setup.lost_node.is_some()),
         ("limits", setup.has_limits),
         ("slow-links", setup.latency_ms >= 20),
         ("fast-elections", setup.election_ms < 1_000),

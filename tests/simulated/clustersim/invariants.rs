@@ -5,11 +5,13 @@ pub use odeon_tests::panics;
 use super::World;
 
 pub mod acknowledged;
+pub mod at_rest;
 pub mod changes;
 pub mod commits;
 pub mod converged;
 pub mod durable;
 pub mod groups;
+pub mod hand_overs;
 pub mod insync;
 pub mod leaders;
 pub mod liveness;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use odeon_actors::goals;
+use odeon_kernel::clock::timeout;
 use odeon_kernel::locks::lock;
 use odeon_kernel::{Rng, spawn};
 use odeon_metadata::{ConfigResource, MetadataImage};
@@ -14,6 +15,7 @@ use odeon_tests::TestCluster;
 
 use super::Place;
 use super::commands::Command;
+use super::invariants::hand_overs;
 use super::random::Choose;
 use super::topics::{Setting, Topic, conflicts};
 
@@ -32,6 +34,7 @@ pub enum Action {
     DeleteRecords,
     RecreateTopic,
     Reassign,
+    ChangeFactor,
     Throttle,
     Cancel,
     Elect,
@@ -43,13 +46,14 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::ConfigureTopic,
         Self::ConfigureBalancer,
         Self::AddPartitions,
         Self::DeleteRecords,
         Self::RecreateTopic,
         Self::Reassign,
+        Self::ChangeFactor,
         Self::Throttle,
         Self::Cancel,
         Self::Elect,
@@ -59,6 +63,9 @@ impl Action {
         Self::Decommission,
         Self::AddNode,
     ];
+    /// What a second operator may do during any action of the first.
+    const OVERLAPPING: [Self; 5] =
+        [Self::ChangeFactor, Self::Throttle, Self::Elect, Self::Rebalance, Self::Drain];
 }
 
 /// What the operator has asked for. A request counts from before it is sent, because a failed one may take effect.
@@ -70,6 +77,9 @@ pub struct Intent {
     pub done: Vec<Action>,
     /// The latest action.
     pub current: Option<Action>,
+    reassigned: BTreeSet<Place>,
+    /// Whether a command has run that may set the replicas of any partition.
+    may_have_placed_all: bool,
     settings: BTreeSet<(&'static str, Setting)>,
     /// The numbers of replicas that each topic's partitions may have.
     pub factors: BTreeSet<(&'static str, usize)>,
@@ -88,6 +98,11 @@ pub struct Intent {
 }
 
 impl Intent {
+    /// Whether the operator may have chosen a partition's replicas, which the Balancer then keeps for an hour.
+    pub fn may_have_placed(&self, place: &Place) -> bool {
+        self.may_have_placed_all || self.reassigned.contains(place)
+    }
+
     /// Whether a topic may have had a setting at any time.
     pub fn ever(&self, topic: &str, setting: Setting) -> bool {
         self.settings.iter().any(|one| one.0 == topic && one.1 == setting)
@@ -162,10 +177,42 @@ impl Operator {
         }
     }
 
+    /// Performs those of the actions that may overlap with [`Self::work`], until the future is dropped.
+    pub async fn overlap(&self, actions: &[Action]) {
+        let mut actions = actions.to_vec();
+        actions.retain(|action| Action::OVERLAPPING.contains(action));
+        loop {
+            let pause = Duration::from_millis(self.rng.below(2_500));
+            self.cluster.clock().sleep(pause).await;
+            if let Some(action) = self.rng.any(&actions) {
+                self.act(action).await;
+            }
+        }
+    }
+
     pub async fn act(&self, action: Action) {
         self.intent().current = Some(action);
-        if Box::pin(self.attempt(action)).await.is_some() {
-            self.intent().done.push(action);
+        self.intent().may_have_placed_all |= matches!(action, Action::Cancel | Action::Undrain);
+        let has_limit = match action {
+            // With a low throttle, these would take the whole round.
+            Action::ChangeFactor | Action::Rebalance => true,
+            Action::Drain | Action::Undrain | Action::Decommission | Action::Throttle => {
+                self.rng.one_in(3)
+            }
+            _ => false,
+        };
+        let attempt = Box::pin(self.attempt(action));
+        let outcome = if has_limit {
+            let limit = Duration::from_millis(self.rng.below(2_500));
+            let clock = self.cluster.clock();
+            timeout(&*clock, limit, attempt).await
+        } else {
+            Ok(attempt.await)
+        };
+        match outcome {
+            Ok(Some(())) => self.intent().done.push(action),
+            Ok(None) => {}
+            Err(_) => self.record(&format!("  {action:?} is interrupted")),
         }
     }
 
@@ -182,6 +229,7 @@ impl Operator {
         };
         let node = rng.one_of(&self.brokers());
         let line = match action {
+            Action::ConfigureTopic if topic.name == hand_overs::TOPIC => return None,
             Action::ConfigureTopic => self.configure(&topic)?,
             Action::ConfigureBalancer if rng.one_in(2) => {
                 format!("cluster config set odeon.balancer.mode={}", rng.one_of(&MODES))
@@ -202,6 +250,15 @@ impl Operator {
                 creation(topic)
             }
             Action::Reassign => self.reassign(&image, &topic)?,
+            Action::ChangeFactor => {
+                let factor = topic.random_replicas(self.targets().len(), rng);
+                self.intent().factors.insert((topic.name, factor));
+                // A goal that lacks a node adds what it can, and may then be cancelled.
+                if factor == 3 && self.intent().factors.contains(&(topic.name, 1)) {
+                    self.intent().factors.insert((topic.name, 2));
+                }
+                format!("topic alter {} -r {factor} {}", topic.name, self.throttle())
+            }
             Action::Throttle | Action::Cancel if !is_moving => {
                 // The next attempt then has something to act on.
                 let _ = self.run(&self.reassign(&image, &topic)?).await;
@@ -214,7 +271,7 @@ impl Operator {
             Action::Elect => "partition elect".to_owned(),
             Action::Rebalance => {
                 self.intent().excluded.clear();
-                format!("cluster rebalance --no-wait {}", self.throttle())
+                format!("cluster rebalance {} {}", self.throttle(), rng.one_of(&["", "--no-wait"]))
             }
             Action::Drain => format!("node drain {node}"),
             Action::Undrain => {
@@ -271,6 +328,7 @@ impl Operator {
         };
         let replicas = Vec::from_iter(nodes.get(..count)?.iter().map(NodeId::to_string)).join(",");
         self.intent().factors.insert((topic.name, count));
+        self.intent().reassigned.insert((topic.name.to_owned(), index as i32));
         let (name, throttle) = (topic.name, self.throttle());
         Some(format!(
             "partition reassign {name}:{index} --replicas {replicas} --no-wait {throttle}"

@@ -6,7 +6,7 @@ use std::time::Duration;
 use odeon_kernel::{Clock, TaskGuard, spawn};
 
 use super::faults::{self, lasting, storage};
-use super::invariants::{self, converged, groups, liveness, tiered};
+use super::invariants::{self, at_rest, converged, groups, hand_overs, liveness, tiered};
 use super::setup::Setup;
 use super::{World, load, money, monitor, queues};
 
@@ -16,11 +16,15 @@ const TOMBSTONES_MS: i64 = 48 * 60 * 60 * 1_000;
 const CLEANING: Duration = Duration::from_millis(1_500);
 /// How long the operator works in a round whose faults have no course of their own.
 const WORK: Duration = Duration::from_secs(5);
+/// How long a restarted node gets to catch up, and to lead again after a periodic election.
+const RETURN: Duration = Duration::from_millis(2_500);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Round {
     /// There is no fault, so every partition must stay available.
     Calm,
+    /// There is no fault, but a leader stops cleanly and starts again.
+    Restart,
     /// Short faults overlap.
     Faults,
     /// One node's files are corrupted, deleted or rolled back.
@@ -34,8 +38,9 @@ pub enum Round {
 }
 
 impl Round {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Calm,
+        Self::Restart,
         Self::Faults,
         Self::Damage,
         Self::HungDisk,
@@ -49,7 +54,7 @@ impl Round {
         match self {
             Self::Calm | Self::Faults | Self::FullDirectory => true,
             Self::Damage | Self::HungDisk => setup.voters >= 3,
-            Self::LostNode => setup.nodes > 1,
+            Self::Restart | Self::LostNode => setup.nodes > 1,
             Self::FailedDirectory => setup.log_dirs.contains(','),
             Self::MissingStore => setup.has_store,
         }
@@ -59,10 +64,14 @@ impl Round {
         world.operator.record(&format!("round {self:?}"));
         world.known().is_healed = false;
         world.known().calm_since = (self == Self::Calm).then(|| world.clock.monotonic());
+        let mut writer = hand_overs::Writer::new(world);
+        let actions = &world.setup.actions;
         tokio::select! {
             biased;
             result = Box::pin(self.inject(world)) => result?,
-            () = Box::pin(world.operator.work(&world.setup.actions)) => {}
+            () = Box::pin(world.operator.work(actions)) => {}
+            () = Box::pin(world.operator.overlap(actions)), if world.setup.has_overlaps => {}
+            () = Box::pin(writer.run(self)) => {}
         }
         Box::pin(liveness::check_health(world)).await?;
         Box::pin(invariants::repaired::check(world)).await?;
@@ -70,12 +79,22 @@ impl Round {
         world.known().is_healed = true;
         lasting::end(world);
         Box::pin(converged::check(world)).await?;
+        Box::pin(writer.check()).await?;
         liveness::check(world).await
     }
 
     async fn inject(self, world: &World) -> Result<(), String> {
         match self {
             Self::Calm => world.clock.sleep(WORK).await,
+            Self::Restart => {
+                world.clock.sleep(Duration::from_secs(1)).await;
+                if let Some(node) = hand_overs::leader(world) {
+                    world.operator.record(&format!("node {node} restarts"));
+                    world.cluster.stop(node).await;
+                }
+                faults::heal_and_restart(world).await?;
+                world.clock.sleep(RETURN).await;
+            }
             Self::Faults => faults::inject(world, Duration::from_secs(7)).await,
             Self::Damage => {
                 storage::lose_data(world).await;
@@ -115,6 +134,7 @@ pub async fn run(world: World) -> Result<(), String> {
     for round in &setup.rounds {
         Box::pin(round.run(world)).await?;
     }
+    at_rest::check_throttles(world)?;
     world.known().calm_since = None;
     let _operator = TaskGuard::spawn(Box::pin(keep_lifting_throttles(world.clone())));
     if setup.has_groups {

@@ -9,6 +9,7 @@ use odeon_tests::ClusterBuilder;
 use odeon_tests::damage::Damage;
 
 use super::faults::Fault;
+use super::invariants::hand_overs;
 use super::operator::{Action, MODES, THROTTLES};
 use super::random::Choose;
 use super::rounds::Round;
@@ -102,6 +103,10 @@ pub struct Setup {
     pub aims_at_segment: bool,
     /// In such a round, a minority falls behind first, and then forms a majority with the victim.
     pub has_stale_majority: bool,
+    /// The victim of a `LostNode` round, unless it is random.
+    pub lost_node: Option<NodeId>,
+    /// A second operator runs commands at the same time.
+    pub has_overlaps: bool,
     pub has_transactions: bool,
     pub has_groups: bool,
     pub has_queue: bool,
@@ -129,6 +134,8 @@ impl Setup {
             damage: Damage::DeleteDirectory,
             aims_at_segment: false,
             has_stale_majority: false,
+            lost_node: None,
+            has_overlaps: rng.one_in(2),
             spare: (nodes < 7 && rng.one_in(3)).then_some(nodes + 1),
             racks: rng.one_of(&[Racks::None, Racks::Some, Racks::All]),
             log_dirs: rng.one_of(&["/data", "/data,/more"]),
@@ -182,7 +189,47 @@ impl Setup {
         setup.aims_at_segment =
             matches!(setup.damage, Damage::FlipBit | Damage::Truncate | Damage::DeleteFile)
                 && rng.one_in(3);
+        // Chance alone would rarely combine what these need.
+        if (4..=5).contains(&nodes) && seed % 3 == 2 {
+            setup.lose_rack();
+        } else if nodes > 1 && seed % 6 == 3 {
+            setup.rounds[0] = Round::Restart;
+            // The followers are then behind the acknowledgements.
+            setup.latency_ms = setup.latency_ms.max(20);
+        }
+        if nodes > 1 && setup.rounds.iter().any(|one| matches!(one, Round::Calm | Round::Restart)) {
+            let quiet = setup.topics[2].clone();
+            setup.topics.push(Topic {
+                name: hand_overs::TOPIC,
+                replicas: quiet.replicas.max(2),
+                configs: vec![("internal.segment.bytes", "6000")],
+                ..quiet
+            });
+        }
         setup
+    }
+
+    /// Begins the run with the loss of a rack's only broker, and lets nothing prevent its repair.
+    fn lose_rack(&mut self) {
+        self.rounds[0] = Round::LostNode;
+        self.lost_node = Some(3);
+        self.racks = Racks::All;
+        self.balancer_mode = "repair";
+        self.separate_controllers = 0;
+        self.spare = None;
+        self.excluded = None;
+        self.has_limits = false;
+        self.topics[0].replicas = 3;
+        self.topics[2].replicas = 3;
+        let preventing = [
+            Action::ConfigureBalancer,
+            Action::Cancel,
+            Action::Drain,
+            Action::Undrain,
+            Action::Decommission,
+        ];
+        self.actions.retain(|action| !preventing.contains(action));
+        self.actions.push(Action::Elect);
     }
 
     /// The names that begin with `orders` select the files for some disk faults.
@@ -254,6 +301,10 @@ impl Setup {
             (!self.has_journal, ("odeon.log.journal.bytes", "0")),
             (self.has_short_retention, ("log.cleaner.delete.retention.ms", "300")),
             (self.rounds.contains(&Round::HungDisk), ("odeon.log.dir.io.timeout.ms", "3000")),
+            (
+                self.rounds.contains(&Round::Restart),
+                ("leader.imbalance.check.interval.seconds", "1"),
+            ),
             // One pass takes two seconds.
             (
                 self.rounds.contains(&Round::Damage),

@@ -25,6 +25,11 @@ pub struct Lasting {
 pub async fn begin(world: &World, kind: Round) {
     let (cluster, mut nodes) = (&world.cluster, world.cluster.running());
     nodes.retain(|id| kind != Round::LostNode || world.setup.voters > 1 || *id > 1);
+    if kind == Round::LostNode
+        && let Some(lost) = world.setup.lost_node
+    {
+        nodes.retain(|id| *id == lost);
+    }
     let Some(node) = world.rng.any(&nodes) else {
         return;
     };

@@ -130,6 +130,7 @@ impl Change<'_> {
             && current.is_none()
             && new.adding_replicas == [earlier.to]
             && intent.current == Some(Action::Drain)
+            && !world.setup.has_overlaps
         {
             return Some(format!("a drain lifts the throttle of {earlier:?}"));
         }

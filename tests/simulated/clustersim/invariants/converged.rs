@@ -9,7 +9,7 @@ use std::time::Duration;
 use odeon_client::ProblemKind;
 use odeon_kernel::Clock;
 
-use super::{changes, replicas};
+use super::{at_rest, changes, replicas};
 use crate::clustersim::{World, commands, faults};
 
 const TIMEOUT: Duration = Duration::from_secs(45);
@@ -31,6 +31,8 @@ pub async fn check(world: &World) -> Result<(), String> {
         world.clock.sleep(INTERVAL).await;
         let mut result =
             before.and_then(|()| check_metadata(world)).and_then(|()| check_copies(world));
+        result = result.and_then(|()| at_rest::check_goals(world));
+        result = result.and_then(|()| at_rest::check_racks(world));
         if result.is_ok() || attempt % 8 == 0 {
             result = result.and(check_reports(world).await);
         }
