@@ -1,11 +1,14 @@
 //! A rolling upgrade from a released commit to this build, under load from librdkafka.
 
-use odeon_client::{Isolation, Record};
+use std::process::Command;
+
+use odeon_client::{Admin, ConfigResource, ConfigSource, Isolation, Record};
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::UpdateFeaturesRequest;
 use odeon_protocol::messages::update_features_request::FeatureUpdateKey;
 use odeon_tests::RawConnection;
 use odeon_tests::process::{NodeProcess, binary, run_json};
+use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::kills::acked_beyond;
@@ -176,4 +179,87 @@ async fn queues_are_enabled_only_after_every_node_is_upgraded() {
     until_in_sync(&cluster);
     assert_eq!(progress(at), [Some(2), Some(2)]);
     assert_eq!(work(at, 2, &[]).await, [2, 7]);
+}
+
+/// The number of Kafka's throttle settings on the nodes and on the topic `moving`.
+async fn throttle_count(admin: &Admin) -> usize {
+    let topic = ConfigResource::Topic("moving".to_owned());
+    let mut configs = Vec::new();
+    for resource in (1..=3).map(ConfigResource::Broker).chain([topic]) {
+        configs.extend(admin.describe_configs(&resource).await.unwrap());
+    }
+    configs.retain(|one| one.name.contains("replication.throttled"));
+    configs.iter().filter(|one| one.source != ConfigSource::Default).count()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the released binary: cargo xtask upgrade"]
+async fn a_drain_and_a_throttled_move_outlast_the_upgrade_to_goals() {
+    const TOPICS: [&str; 2] = ["moving", "shared"];
+    const RECORDS: usize = 100;
+    let mut cluster = start_released_cluster(Release::FIRST);
+    let at = &cluster.bootstrap();
+    let run = |command: &str| run_json(at, &Vec::from_iter(command.split(' '))).unwrap();
+    let run_released = |command: &str| {
+        let mut process = Command::new(released_binary());
+        let output = process.args(command.split(' ')).arg("-b").arg(at).output().unwrap();
+        assert!(output.status.success(), "{command}: {output:?}");
+    };
+    let client = connect(&cluster).await;
+    let admin = client.admin();
+    let producer = client.producer(Default::default()).unwrap();
+    let value = |number: usize| format!("{number:05}").repeat(20_000);
+    let write = async |number: usize| {
+        for topic in TOPICS {
+            producer.send(Record::to(topic).partition(0).value(value(number))).await.unwrap();
+        }
+    };
+    let partitions = |topic: &str| {
+        run(&format!("topic describe {topic}"))[0]["partitions"].as_array().unwrap().clone()
+    };
+    let node_3_leads = || partitions("shared").iter().any(|one| one["leader"] == 3);
+    let node_3_is = |service: &str| run("node list")[2]["service"] == service;
+
+    run_released("topic create shared -p 3 -r 3");
+    run_released("topic create moving -p 1 -r 1 -c min.insync.replicas=1");
+    run_released("partition reassign moving:0 --replicas=1");
+    for number in 0..RECORDS {
+        write(number).await;
+    }
+    run_released("node drain 3");
+    run_released("partition reassign moving:0 --replicas=2 --throttle=10KiB --no-wait");
+    for id in 1..=3 {
+        let node = cluster.node(id);
+        assert!(node.stop("TERM").0.success(), "node {id}");
+        node.set_binary(binary());
+        node.start_again();
+        write(RECORDS + id as usize - 1).await;
+        eventually("the restarted replicas", async || {
+            let metadata = admin.cluster().await.ok()?;
+            let topic = metadata.topic("shared")?;
+            topic.partitions.iter().all(|one| one.isr.len() == 3).then_some(())
+        })
+        .await;
+    }
+    assert!(throttle_count(&admin).await > 0);
+    let raised = run("cluster upgrade").to_string();
+    assert!(raised.contains("odeon.operations.version"), "{raised}");
+    assert_eq!(admin.list_reassignments().await.unwrap().len(), 1);
+
+    run("partition reassignments --throttle=100MiB --wait");
+    eventually("the end of the move and of its throttle", async || {
+        let has_moved = partitions("moving")[0]["replicas"] == json!([2]);
+        (has_moved && throttle_count(&admin).await == 0).then_some(())
+    })
+    .await;
+    eventually("the drained node", async || node_3_is("drained").then_some(())).await;
+    assert!(!node_3_leads());
+    run("node undrain 3");
+    eventually("its return", async || (node_3_is("active") && node_3_leads()).then_some(())).await;
+    for topic in TOPICS {
+        let records = read_partition(&client, topic, 0, Isolation::ReadCommitted).await;
+        let values = records.into_iter().map(|record| record.value.unwrap());
+        assert!(values.eq((0..RECORDS + 3).map(value)), "{topic}");
+    }
+    cluster.until_healthy();
 }

@@ -29,8 +29,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     for binary in binaries {
         let mut cargo = crash::suite(tests);
         cargo.arg("--ignored");
+        let version = sh::output(Command::new(&binary).arg("--version"))?;
+        // This is the last release without goals.
+        if !version.starts_with(b"odeon 0.1.3") {
+            cargo.arg("--skip=a_drain_and_a_throttled_move");
+        }
         // Releases after 0.1.0 have queues from the start.
-        if !sh::output(Command::new(&binary).arg("--version"))?.starts_with(b"odeon 0.1.0") {
+        if !version.starts_with(b"odeon 0.1.0") {
             cargo.arg("--skip=queues_are_enabled");
         }
         sh::run_tests(cargo.env("ODEON_RELEASED_BINARY", binary))?;
