@@ -410,6 +410,22 @@ fn a_directory_that_has_vanished_accepts_no_writes() {
 }
 
 #[test]
+fn partitions_that_vanish_before_their_first_checkpoint_are_reported_by_the_next_start() {
+    let mut node = Node::new(3, 0);
+    node.round(10).unwrap();
+    let disk = node.disk.clone();
+    for removed in ["/data/orders-0", "/data/orders-1"] {
+        disk.remove_dir_all(Path::new(removed)).unwrap();
+    }
+    node.manager.fail_vanished(0);
+    drop(node);
+    let (manager, _) = open_dirs(&disk, &[DIR], 0, 2).unwrap();
+    assert_eq!(manager.losses().len(), 2);
+    let log = manager.create(&name(1), TOPIC_ID, LogConfig::default()).unwrap();
+    assert_eq!(log.shared.lost_end(), Some(2));
+}
+
+#[test]
 fn a_failed_lookup_does_not_count_as_a_vanished_directory() {
     let node = Node::new(1, 0);
     node.disk.fail(DiskFault::next(DiskOp::Open));

@@ -7,6 +7,8 @@ use odeon_kernel::disk::OpenMode;
 use odeon_kernel::locks::{lock, read};
 
 use super::LogManager;
+use crate::file_io::dir::DirState;
+use crate::format::checkpoint::LOST_RECORDS;
 use crate::format::meta::META;
 use crate::partition::log::Log;
 
@@ -37,7 +39,30 @@ impl LogManager {
             let _no_log_moves_or_goes = lock(&self.changes);
             if let Some(log) = self.get(suspect.partition()).filter(is_lost) {
                 log.directory().fail(&format!("{} was removed", log.folder().display()));
+                self.save_removed(&log.directory());
             }
+        }
+    }
+
+    /// Saves the ends of all logs that were removed from `dir`, so that the next start reports them. The recovery
+    /// points may be older, or may not name these logs yet.
+    fn save_removed(&self, dir: &DirState) {
+        let mut removed = self.logs();
+        removed.retain(|log| {
+            log.directory().id() == dir.id()
+                && log.view().log_end() > 0
+                && self.is_absent(&log.folder())
+        });
+        let saved = dir.checkpoints.update(LOST_RECORDS, |known| {
+            let mut lost = known.clone();
+            for log in &removed {
+                let end = lost.entry(log.partition().clone()).or_default();
+                *end = log.view().log_end().max(*end);
+            }
+            lost
+        });
+        if let Err(error) = saved {
+            tracing::error!(%error, "failed to save the loss of removed partitions; the next start may not report it");
         }
     }
 
