@@ -182,6 +182,8 @@ fn dump_log_prints_files_and_fails_on_corruption() {
     std::fs::write(&segment, bytes).unwrap();
     let damaged = fails("dump-log", &[path(&directory)]);
     assert!(damaged.contains("1 fault in"), "{damaged}");
+    let whole = fails("dump-log -q", &[path(&node.data())]);
+    assert!(whole.contains("1 fault in"), "{whole}");
     let unknown = fails("dump-log", &[path(&node.home().join("node.log"))]);
     assert!(unknown.contains("is not a known type of log file"), "{unknown}");
 }

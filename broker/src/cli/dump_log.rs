@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use clap::Args;
 use odeon_actors::{group, transaction};
+use odeon_kernel::disk::Disk;
 use odeon_kernel::{RealDisk, SharedDisk};
 use odeon_log::{Dumped, JournalView, LogError, dump};
 use odeon_records::{BatchHeader, ControlRecord, Limits, RecordView, records};
@@ -39,7 +40,8 @@ of their log directory.";
 #[derive(Debug, Args)]
 #[command(after_help = DUMP_HELP)]
 pub(super) struct DumpLogArgs {
-    /// Log files or partition directories. A pipe without a file extension, or `-`, is read as a segment.
+    /// Log files, partition directories or log directories. A pipe without a file extension, or `-`, is read as a
+    /// segment.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Also decode, verify and print the records of each batch.
@@ -70,7 +72,7 @@ pub(super) fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         failed: None,
     };
     let mut journal = None;
-    for path in &args.files {
+    for path in &with_partitions(&args.files)? {
         let (disk, path) = match piped::load(path)? {
             Some(copy) => copy,
             None => (with_journal(&disk, path, &mut journal, &mut printer)?, path.clone()),
@@ -98,6 +100,27 @@ pub(super) fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         output::count(faults, "fault"),
         output::count(files, "file")
     )))
+}
+
+/// Returns `paths`, with the partition directories of each log directory before it. The metadata log has a format of
+/// its own, and is left out.
+fn with_partitions(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
+    let mut all = Vec::new();
+    for path in paths {
+        if path.is_dir() {
+            let entries = RealDisk.read_dir(path).map_err(|error| {
+                Failure::new(format!("cannot list {}: {error}", path.display()))
+            })?;
+            let partitions = entries.iter().filter(|entry| {
+                entry.name.rsplit_once('-').is_some_and(|(topic, index)| {
+                    topic != "__cluster_metadata" && index.parse::<i32>().is_ok()
+                })
+            });
+            all.extend(partitions.map(|entry| path.join(&entry.name)).filter(|path| path.is_dir()));
+        }
+        all.push(path.clone());
+    }
+    Ok(all)
 }
 
 /// Returns a disk on which the segments at `path` include their journal. `last` caches one log directory's journal.
