@@ -92,7 +92,11 @@ impl StorageArguments {
                     .into())
             }
             None => Ok(()),
-            Some(why) => Err(format!("all log directories have failed: {}", why.join("; ")).into()),
+            Some(why) => Err(format!(
+                "all log directories have failed: {}. Check their disks, and start the node again",
+                why.join("; ")
+            )
+            .into()),
         }
     }
 }

@@ -237,7 +237,9 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     }
     let signal = tokio::select! {
         ended = node.ended() => {
-            return ended.map_err(|error| Failure::new(format!("the node stopped unexpectedly: {error}")));
+            return ended.map_err(|error| {
+                Failure::new(format!("the node stopped unexpectedly: {}", first_cause(&error.to_string())))
+            });
         }
         signal = interrupts.next() => signal,
         () = orphaned(parent), if args.ephemeral => "parent process exited",
@@ -402,4 +404,24 @@ fn kafka_ready_text(node: &Node) -> String {
 
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+/// Returns why an actor failed to start, without what its supervisors added. The log has the whole text.
+fn first_cause(mut reason: &str) -> &str {
+    while let Some((_, cause)) = reason
+        .strip_suffix('\'')
+        .and_then(|rest| rest.split_once("Actor panicked during startup '"))
+    {
+        reason = cause;
+    }
+    reason
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_failure_is_shown_without_its_supervisors() {
+        let nested = "'Ground': Actor panicked during startup ''Storage': Actor panicked during startup 'no 'a'''";
+        assert_eq!(super::first_cause(nested), "no 'a'");
+    }
 }

@@ -36,6 +36,7 @@ async fn the_actor_fails_when_the_metadata_directory_or_the_last_log_directory_v
     disk.remove_dir_all(Path::new(DIR)).unwrap();
     let error = arguments.check_directories(2).await.unwrap_err().to_string();
     assert!(error.starts_with("all log directories have failed"), "{error}");
+    assert!(error.ends_with("start the node again"), "{error}");
 }
 
 #[tokio::test]
