@@ -12,7 +12,7 @@ use odeon_kernel::{Clock, SystemClock, TaskGuard};
 use odeon_model::{NodeId, is_user_topic};
 use serde_json::{Value, json};
 
-use super::reassignment::{INTERRUPTED, goals};
+use super::reassignment::{GOAL_INTERRUPTED, goals};
 use super::{ClusterArgs, Failure, balancer, interruptible, interruptible_with, output};
 
 mod config;
@@ -58,7 +58,7 @@ pub(super) async fn run(command: ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Status(args) => interruptible(status(args)).await,
         ClusterCommand::Health(args) => interruptible(health::run(args)).await,
         ClusterCommand::Rebalance(args) => {
-            interruptible_with(INTERRUPTED, rebalance::run(args)).await
+            interruptible_with(GOAL_INTERRUPTED, rebalance::run(args)).await
         }
         ClusterCommand::Goals(args) => interruptible(goals::run(args)).await,
         ClusterCommand::Balancer(args) => interruptible(balancer::show(args)).await,
@@ -224,7 +224,12 @@ impl Status {
     /// Whether a node is in service, if that is known.
     fn service(&self, node: NodeId) -> Option<&'static str> {
         Some(match self.restrictions.as_ref()? {
-            all if all.decommissioned.contains(&node) => "decommissioned",
+            all if all.decommissioned.contains(&node) => {
+                match self.partitions().any(|one| one.replicas.contains(&node)) {
+                    true => "decommissioning",
+                    false => "decommissioned",
+                }
+            }
             all if all.drained.contains(&node) => "drained",
             _ => "active",
         })

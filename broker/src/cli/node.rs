@@ -10,7 +10,7 @@ use odeon_model::goal::{Goal, GoalRequest};
 use serde_json::{Value, json};
 
 use super::cluster::Status;
-use super::reassignment::{INTERRUPTED, Layout, Move, Mover, min_insync};
+use super::reassignment::{GOAL_INTERRUPTED, Layout, Move, Mover, min_insync};
 use super::units::parse_bytes;
 use super::{ClusterArgs, Failure, balancer, interruptible, interruptible_with, output};
 
@@ -76,10 +76,10 @@ pub(super) struct DecommissionArgs {
 pub(super) async fn run(command: NodeCommand) -> Result<(), Failure> {
     match command {
         NodeCommand::List(args) => interruptible(list(args)).await,
-        NodeCommand::Drain(args) => interruptible(drain(args)).await,
+        NodeCommand::Drain(args) => interruptible_with(GOAL_INTERRUPTED, drain(args)).await,
         NodeCommand::Undrain(args) => interruptible(undrain(args)).await,
         NodeCommand::Decommission(args) => {
-            interruptible_with(INTERRUPTED, decommission(args)).await
+            interruptible_with(GOAL_INTERRUPTED, decommission(args)).await
         }
         NodeCommand::RemoveVoter(args) => interruptible(remove_voter(args)).await,
         NodeCommand::KillActor(args) => interruptible(kill::run(args)).await,
@@ -224,7 +224,15 @@ async fn replacement(
     let mut failure = match shortage {
         Shortage::Nodes => Failure::new(format!(
             "{name} has {count} replicas, and no other live node can take the replica on node {node}"
-        )),
+        ))
+        .hint(match count {
+            0 | 1 => "Add or start a node.".to_owned(),
+            _ => format!(
+                "Add or start a node, or run `odeon topic alter {} --replication-factor {}`.",
+                name.topic,
+                count - 1
+            ),
+        }),
         Shortage::Space => {
             let size = HumanBytes(plan[index].bytes);
             Failure::new(format!(
@@ -235,7 +243,7 @@ async fn replacement(
     };
     for id in excluded
         .difference(&layout.balancer.restrictions.decommissioned)
-        .filter(|id| !leaving.contains(id))
+        .filter(|id| !leaving.contains(id) && !plan[index].replicas.contains(id))
     {
         failure = failure
             .also_hint(&format!("Node {id} is drained or excluded; see `odeon node undrain`."));

@@ -40,6 +40,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) const INTERRUPTED: &str = "Goals and reassignments that have started continue. Run the command again to \
     wait for the rest,\nor `odeon partition cancel` to take them back.";
 
+/// The message of an interrupted command that sets a goal.
+pub(super) const GOAL_INTERRUPTED: &str = "A goal that has started continues. `odeon cluster goals` lists it, and \
+    `odeon cluster goals --cancel NAME` cancels it.\nIn a cluster without goals, run the command again to finish.";
+
 const RUN_AGAIN: &str = "Run this command again if you still want it.";
 
 /// The options of the commands that carry out a plan.

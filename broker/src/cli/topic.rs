@@ -13,9 +13,9 @@ use odeon_model::{ErrorCode, TopicPartition, is_user_topic};
 use serde_json::{Value, json};
 
 use super::printable::printable;
-use super::reassignment::{Mover, min_insync};
+use super::reassignment::{GOAL_INTERRUPTED, Mover, min_insync};
 use super::units::parse_bytes;
-use super::{ClusterArgs, Failure, interruptible, output};
+use super::{ClusterArgs, Failure, interruptible, interruptible_with, output};
 
 mod adopt;
 mod delete_records;
@@ -141,7 +141,10 @@ pub(super) async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Create(args) => interruptible(create(args)).await,
         TopicCommand::List(args) => interruptible(list(args)).await,
         TopicCommand::Describe(args) => interruptible(describe::run(args)).await,
-        TopicCommand::Alter(args) => interruptible(alter(args)).await,
+        TopicCommand::Alter(args) => {
+            let hint = if args.replication_factor.is_some() { GOAL_INTERRUPTED } else { "" };
+            interruptible_with(hint, alter(args)).await
+        }
         TopicCommand::Delete(args) => interruptible(delete(args)).await,
         TopicCommand::DeleteRecords(args) => interruptible(delete_records::run(args)).await,
         TopicCommand::Redrive(args) => interruptible(redrive::run(args)).await,
@@ -275,11 +278,10 @@ fn replication_factor(topic: &Topic, moving: &BTreeMap<Arc<str>, usize>) -> usiz
 }
 
 async fn set_replication_factor(
-    admin: Admin,
+    mover: &Mover,
     args: &AlterArgs,
     factor: usize,
 ) -> Result<(), Failure> {
-    let mover = Mover::connect(admin, &args.cluster).await?;
     let goal = Goal::ReplicationFactor { topic: args.name.clone(), factor };
     let cluster = mover.admin.cluster().await?;
     let partitions = cluster.topic(&args.name).into_iter().flat_map(|topic| &topic.partitions);
@@ -289,7 +291,8 @@ async fn set_replication_factor(
     min_insync::warn(&mover.admin, "this replication factor", counts).await?;
     mover.goals(GoalRequest::Set(goal.clone(), args.throttle)).await?;
     output::note("Waiting for the replicas. `odeon partition reassignments` shows their progress.");
-    Box::pin(mover.follow(&[goal], &[], args.cluster.timeout())).await
+    Box::pin(mover.follow(&[goal], &[], args.cluster.timeout())).await?;
+    Box::pin(mover.confirm_factor(&args.name, factor)).await
 }
 
 async fn alter(args: AlterArgs) -> Result<(), Failure> {
@@ -305,15 +308,21 @@ async fn alter(args: AlterArgs) -> Result<(), Failure> {
         ));
     }
     let admin: Admin = args.cluster.connect().await?.admin();
+    let mut resize = None;
+    if let Some(factor) = args.replication_factor {
+        let mover = Mover::connect(admin.clone(), &args.cluster).await?;
+        Box::pin(mover.validate_factor(factor.into())).await?;
+        resize = Some((mover, factor));
+    }
     if !changes.is_empty() {
         admin.alter_topic_configs(&args.name, &changes).await?;
     }
     if let Some(count) = args.partitions {
         admin.create_partitions(&args.name, count).await?;
     }
-    if let Some(factor) = args.replication_factor {
+    if let Some((mover, factor)) = resize {
         result["replication_factor"] = factor.into();
-        Box::pin(set_replication_factor(admin, &args, factor.into())).await?;
+        Box::pin(set_replication_factor(&mover, &args, factor.into())).await?;
     }
     output::result(args.json, &result, &format!("{}: changed", args.name))
 }

@@ -139,6 +139,18 @@ fn a_cancelled_goal_fails_its_command_and_running_it_again_reaches_it() {
         assert_eq!(replicas(&cluster), [2, 3]);
         run(&cluster, "node decommission 3").await;
         assert!(!replicas(&cluster).contains(&3));
+
+        let error = Command::start(&cluster, "topic alter t -r 4 -p 9").await.unwrap_err();
+        assert!(error.contains("from 1 to 3"), "{error}");
+        assert!(cluster.newest_image().unwrap().partition("t", 8).is_none());
+
+        let waiting = spawn(Command::start(&cluster, "topic alter t -r 3 --throttle 1"));
+        pass(&cluster, 4).await;
+        run(&cluster, "partition cancel t:0").await;
+        let error = waiting.await.unwrap().unwrap_err();
+        assert!(error.contains("without replication factor 3: t-0"), "{error}");
+        run(&cluster, "topic alter t --replication-factor 3").await;
+        assert_eq!(replicas(&cluster), [1, 2, 4]);
     });
 }
 

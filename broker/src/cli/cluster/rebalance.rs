@@ -105,7 +105,7 @@ pub(super) async fn run(args: RebalanceArgs) -> Result<(), Failure> {
 }
 
 /// The live nodes that are neither excluded nor decommissioned. A node that is down and has replicas must be
-/// excluded on purpose.
+/// decommissioned, or excluded on purpose.
 fn participants(
     layout: &Layout,
     partitions: &[Placement],
@@ -117,12 +117,13 @@ fn participants(
         layout.is_live(*node)?;
     }
     let mut nodes = layout.live();
-    if let Some(down) = holders.difference(&nodes).find(|node| !excluded.contains(node)) {
+    let decommissioned = &layout.balancer.restrictions.decommissioned;
+    let takes_part = |node: &NodeId| !excluded.contains(node) && !decommissioned.contains(node);
+    if let Some(down) = holders.difference(&nodes).copied().find(takes_part) {
         let hint = format!("Start it, decommission it, or add --exclude {down}.");
         return Err(Failure::new(format!("node {down} is down and has replicas")).hint(hint));
     }
-    let decommissioned = &layout.balancer.restrictions.decommissioned;
-    nodes.retain(|node| !excluded.contains(node) && !decommissioned.contains(node));
+    nodes.retain(takes_part);
     Ok(nodes)
 }
 

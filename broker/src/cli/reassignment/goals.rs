@@ -3,11 +3,17 @@
 use std::time::Duration;
 
 use clap::Args;
+use indicatif::HumanBytes;
+use odeon_actors::balancer::Report;
 use odeon_model::goal::{Goal, GoalRequest, Goals};
 use serde_json::json;
 
+use super::layout::METADATA_LAG;
 use super::{Layout, Move, Mover, POLL_INTERVAL, Progress, RUN_AGAIN, replica_sizes};
 use crate::cli::{ClusterArgs, Failure, output};
+
+/// How many partitions an error names.
+const MAX_NAMED: usize = 20;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct GoalsArgs {
@@ -33,11 +39,23 @@ pub(in crate::cli) async fn run(args: GoalsArgs) -> Result<(), Failure> {
     let rows = goals.pending.iter().map(|one| {
         let prefix = one.goal.problem_prefix();
         let problem = problems.iter().find_map(|text| text.strip_prefix(&prefix)).map(str::trim);
-        json!({"goal": one.goal.name(), "throttle_bytes": one.rate, "problem": problem})
+        let factor = match &one.goal {
+            Goal::ReplicationFactor { factor, .. } => Some(*factor),
+            _ => None,
+        };
+        let mut row =
+            json!({"goal": one.goal.name(), "replication_factor": factor, "problem": problem});
+        match args.json {
+            true => row["throttle_bytes"] = json!(one.rate),
+            false => {
+                row["throttle"] = json!(one.rate.map(|rate| format!("{}/s", HumanBytes(rate))))
+            }
+        }
+        row
     });
     output::objects_or(
         args.json,
-        &["goal", "throttle_bytes", "problem"],
+        &["goal", "replication_factor", "throttle", "problem"],
         rows.collect(),
         "No goal is pending.",
     )
@@ -76,6 +94,50 @@ impl Mover {
         Ok(pending.map(|one| one.goal).filter(|goal| !matches!(goal, Goal::Drain(_))).collect())
     }
 
+    /// Fails if the cluster would reject a goal with this replication factor.
+    pub(in crate::cli) async fn validate_factor(&self, factor: usize) -> Result<(), Failure> {
+        self.goals(GoalRequest::List).await?;
+        let report = Box::pin(self.admin.balancer_as::<Report>(self.node_timeout)).await?;
+        let leaving = report.unwrap_or_default().restrictions.decommissioned;
+        let brokers = self.admin.brokers().await?;
+        let max = brokers.iter().filter(|one| !leaving.contains(&one.broker.id)).count();
+        if factor > max {
+            let message =
+                format!("the replication factor must be from 1 to {max}, the number of brokers");
+            return Err(Failure::new(message).hint("Nothing was changed."));
+        }
+        Ok(())
+    }
+
+    /// Fails if a goal has ended without giving each partition of its topic the factor.
+    pub(in crate::cli) async fn confirm_factor(
+        &self,
+        topic: &str,
+        factor: usize,
+    ) -> Result<(), Failure> {
+        let deadline = self.clock.monotonic() + METADATA_LAG;
+        loop {
+            let mut left = Layout::fetch_topics(&self.admin, &[topic]).await?.targets();
+            left.retain(|_, replicas| replicas.len() != factor);
+            if left.is_empty() {
+                return Ok(());
+            }
+            if self.clock.monotonic() >= deadline {
+                let count = output::count(left.len(), "partition");
+                let names =
+                    Vec::from_iter(left.keys().take(MAX_NAMED).map(ToString::to_string)).join(", ");
+                let more = if left.len() > MAX_NAMED { ", ..." } else { "" };
+                let message = format!(
+                    "another command has left {count} without replication factor {factor}: {names}{more}"
+                );
+                return Err(Failure::new(message).hint(format!(
+                    "`odeon topic alter {topic} --replication-factor {factor}` changes the rest."
+                )));
+            }
+            self.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
     async fn problems(&self) -> Result<Vec<String>, Failure> {
         let status = Box::pin(self.admin.balancer(self.node_timeout)).await?;
         Ok(status.map(|status| status.problems).unwrap_or_default())
@@ -99,12 +161,21 @@ impl Mover {
             all.pending.retain(|one| names.contains(&one.goal.name()));
             let replaced = all.pending.iter().filter(|one| !goals.contains(&one.goal));
             all.cancelled.extend(replaced.map(|one| one.goal.name()));
-            if let Some(name) = names.iter().find(|name| all.cancelled.contains(name)) {
+            // After the last poll, this lets the brokers' metadata catch up with the controller's.
+            self.clock.sleep(POLL_INTERVAL).await;
+            if let Some(goal) = goals.iter().find(|goal| all.cancelled.contains(&goal.name())) {
+                if let Goal::ReplicationFactor { topic, .. } = goal
+                    && Layout::fetch_topics(&self.admin, &[topic.as_str()])
+                        .await?
+                        .targets()
+                        .is_empty()
+                {
+                    return Err(Failure::new(format!("the topic {topic} was deleted")));
+                }
+                let name = goal.name();
                 let message = format!("the goal {name} was cancelled or replaced");
                 return Err(Failure::new(message).hint(RUN_AGAIN));
             }
-            // After the last poll, this lets the brokers' metadata catch up with the controller's.
-            self.clock.sleep(POLL_INTERVAL).await;
             if all.pending.is_empty() {
                 return Ok(());
             }
@@ -122,10 +193,15 @@ impl Mover {
             if !unfinished.is_empty() && progress.is_due(now) {
                 let layout = Layout::fetch_for(&self.admin, &unfinished).await?;
                 let running = |one: &Move| layout.running(&one.partition);
-                // The Balancer may choose other targets than expected, so any finished change counts.
+                // The Balancer may choose other targets than expected, and a cancellation may reorder the replicas.
                 let (done, rest): (Vec<_>, _) = unfinished.into_iter().partition(|one| {
                     running(one).is_none()
-                        && layout.target(&one.partition).as_ref() != Some(&one.from)
+                        && layout.target(&one.partition).is_none_or(|replicas| {
+                            let has_copy = replicas.iter().any(|id| !one.from.contains(id));
+                            replicas != one.from
+                                && replicas.len() == one.to.len()
+                                && (has_copy || one.added().next().is_none())
+                        })
                 });
                 unfinished = rest;
                 progress.finish(&done);

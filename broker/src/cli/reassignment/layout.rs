@@ -17,7 +17,7 @@ use super::{Move, POLL_INTERVAL, RUN_AGAIN};
 use crate::cli::{Failure, output};
 
 /// How long a broker's metadata may lag behind the controller's list of reassignments.
-const METADATA_LAG: Duration = Duration::from_secs(5);
+pub(super) const METADATA_LAG: Duration = Duration::from_secs(5);
 /// How often the layout is fetched at most, to get the same one twice.
 const SNAPSHOTS: usize = 10;
 /// How long one broker may take to report the Balancer's status.
@@ -107,10 +107,15 @@ impl Layout {
     /// Fetches what is needed to follow some moves.
     pub(super) async fn fetch_for(admin: &Admin, moves: &[Move]) -> Result<Self, Failure> {
         let topics: BTreeSet<&str> = moves.iter().map(|one| &*one.partition.topic).collect();
+        Self::fetch_topics(admin, &Vec::from_iter(topics)).await
+    }
+
+    /// Fetches the layout of those of `topics` that exist.
+    pub(super) async fn fetch_topics(admin: &Admin, topics: &[&str]) -> Result<Self, Failure> {
         let reassignments = reassignments(admin).await?;
         let brokers = admin.brokers().await?;
         let mut described = Vec::new();
-        for (_, topic) in admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await? {
+        for (_, topic) in admin.describe_topics(topics).await? {
             match topic {
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
                 topic => described.push(topic?),
@@ -224,7 +229,7 @@ impl Layout {
     }
 
     /// The replicas of each partition once the reassignments in progress have finished.
-    fn targets(&self) -> BTreeMap<TopicPartition, Vec<NodeId>> {
+    pub(super) fn targets(&self) -> BTreeMap<TopicPartition, Vec<NodeId>> {
         let mut targets = BTreeMap::new();
         for topic in self.topics.values() {
             for one in &topic.partitions {

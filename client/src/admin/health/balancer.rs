@@ -113,7 +113,7 @@ impl Observations<'_> {
             let node = one.broker.id;
             let undrain = format!("`odeon node undrain {node}`");
             hints.push(if report.is_decommissioned(node) {
-                format!("Node {node} is decommissioned, and gets no replicas.")
+                format!("Node {node} is being decommissioned. Stop it only when `odeon node list` shows 0 replicas.")
             } else if one.fenced {
                 format!(
                     "Node {node} is drained and down, so its replicas are not rebuilt elsewhere. Start it, and run \

@@ -237,7 +237,7 @@ fn nodes_out_of_service_are_named_and_are_offered_no_replicas() {
     let states: Vec<_> = hints.iter().filter_map(|hint| hint.split(['.', ',']).next()).collect();
     assert_eq!(
         states,
-        ["Node 2 is drained", "Node 3 is drained and down", "Node 4 is decommissioned"]
+        ["Node 2 is drained", "Node 3 is drained and down", "Node 4 is being decommissioned"]
     );
 }
 
