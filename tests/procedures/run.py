@@ -129,6 +129,8 @@ def restore(machines: Machines, load: Load) -> None:
     machines.run(*blocks(BACKUP, "Back up"), *blocks(BACKUP, "Read a backup"), *blocks(BACKUP, "Restore a backup"))
     machines.empty("c", "disk-2")
     machines.run(*blocks(BACKUP, "Recover from a survivor"), *blocks(BACKUP, "After a recovery"))
+    # The backup was taken while the node was drained.
+    machines.run("odeon node undrain 1")
     load.start(load.settings)
     load.check("restore a backup")
 
