@@ -29,17 +29,18 @@ type Query = ([u8; 16], PartitionId, LeaderEpoch);
 
 /// Serves the ends of the partitions that this node leads to other nodes.
 pub fn serve(mesh: &dyn Mesh, routing: Arc<RoutingTable>) {
-    let respond =
-        move |_, queries: Vec<Query>| std::future::ready(Ok(local_ends(&routing, &queries)));
+    // The mesh outlives the node, and must not keep its logs open.
+    let routing = Arc::downgrade(&routing);
+    let respond = move |_, queries: Vec<Query>| {
+        let ends = routing.upgrade().map(|routing| local_ends(&routing, &queries));
+        std::future::ready(ends.ok_or_else(|| "the node has stopped".to_owned()))
+    };
     odeon_mesh::serve(mesh, SERVICE, MAX_MESSAGE_BYTES, respond);
 }
 
 fn local_ends(routing: &RoutingTable, queries: &[Query]) -> Vec<Option<Offset>> {
     let end_of = |(topic, partition, epoch): &Query| {
-        let route = routing.get(Uuid(*topic), *partition)?;
-        // It is read first, so it includes no new record if the log has no new epoch.
-        let log_end = route.view.log_end_offset();
-        Some(route.view.reader.end_offset_for_epoch(*epoch).map_or(log_end, |(_, end)| end))
+        routing.get(Uuid(*topic), *partition).map(|route| route.view.end_of_epoch(*epoch))
     };
     queries.iter().map(end_of).collect()
 }
@@ -96,4 +97,21 @@ pub async fn fetch(
         }
     }
     Ok(topics)
+}
+
+#[cfg(test)]
+mod tests {
+    use odeon_kernel::Ambient;
+    use odeon_mesh::LocalNetwork;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_mesh_does_not_keep_the_routing_table_alive() {
+        let network = LocalNetwork::new(Ambient::current().clock);
+        let mesh = network.node(1);
+        let routing = Arc::new(RoutingTable::default());
+        serve(&mesh, Arc::clone(&routing));
+        assert_eq!(Arc::strong_count(&routing), 1);
+    }
 }

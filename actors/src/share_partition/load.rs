@@ -77,9 +77,9 @@ fn recovered_ends(image: &MetadataImage, log: &PartitionView) -> Vec<Offset> {
     if recovery_times(image).is_empty() {
         return Vec::new();
     }
-    let log_end = log.log_end_offset();
-    let end_of = |epoch| log.reader.end_offset_for_epoch(epoch).map_or(log_end, |(_, end)| end);
-    (1..=log.leader_epoch / EPOCH_GAP).map(|count| end_of(count * EPOCH_GAP - 1)).collect()
+    (1..=log.leader_epoch / EPOCH_GAP)
+        .map(|count| log.end_of_epoch(count * EPOCH_GAP - 1))
+        .collect()
 }
 
 async fn first_offset(

@@ -155,6 +155,13 @@ impl PartitionView {
         self.reader.view().log_end()
     }
 
+    /// The offset at which the epochs after `epoch` begin, or the log's end if it has none.
+    pub fn end_of_epoch(&self, epoch: LeaderEpoch) -> Offset {
+        // It is read first, so it includes no new record if the log has no new epoch.
+        let log_end = self.log_end_offset();
+        self.reader.end_offset_for_epoch(epoch).map_or(log_end, |(_, end)| end)
+    }
+
     /// Whether the replica of this epoch has stopped. A waiting request must then look up the route again.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
