@@ -45,6 +45,7 @@ pub use file_io::stalls::Stalls;
 pub use format::epoch_cache::{EpochCache, EpochEntry};
 pub use format::head::LogHead;
 pub use format::meta::MetaProperties;
+pub use format::names::parse_dir_name;
 pub use format::producer_state::{BatchMeta, ProducerEntry, ProducerStates};
 pub use format::provenance::Provenance;
 pub use format::txn_index::AbortedTxn;

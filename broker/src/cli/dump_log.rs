@@ -10,7 +10,7 @@ use clap::Args;
 use odeon_actors::{group, transaction};
 use odeon_kernel::disk::Disk;
 use odeon_kernel::{RealDisk, SharedDisk};
-use odeon_log::{Dumped, JournalView, LogError, dump};
+use odeon_log::{Dumped, JournalView, LogError, dump, parse_dir_name};
 use odeon_records::{BatchHeader, ControlRecord, Limits, RecordView, records};
 use serde_json::json;
 
@@ -112,9 +112,7 @@ fn with_partitions(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
                 Failure::new(format!("cannot list {}: {error}", path.display()))
             })?;
             let partitions = entries.iter().filter(|entry| {
-                entry.name.rsplit_once('-').is_some_and(|(topic, index)| {
-                    topic != "__cluster_metadata" && index.parse::<i32>().is_ok()
-                })
+                parse_dir_name(&entry.name).is_some_and(|one| &*one.topic != "__cluster_metadata")
             });
             all.extend(partitions.map(|entry| path.join(&entry.name)).filter(|path| path.is_dir()));
         }

@@ -6,14 +6,13 @@
 use odeon_kernel::Rng;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_log::RECOVERY_GRACE_MS;
-use odeon_metadata::{
-    ConfigResource, ConfigResourceType, MetadataImage, MetadataRecord, NO_LEADER,
-};
+use odeon_metadata::{ConfigResource, MetadataImage, MetadataRecord, NO_LEADER};
 use odeon_schema::metadata::register_broker_record::BrokerFeature;
-use odeon_schema::metadata::{ConfigRecord, PartitionRecord, ProducerIdsRecord};
+use odeon_schema::metadata::{PartitionRecord, ProducerIdsRecord};
 
 use super::LOG_REPORTS_FEATURE;
 use super::state::give_up_writing;
+use crate::balancer_moves::entry;
 
 /// More changes of one partition than a copy can lack. Clients ignore a leader with an epoch below one they have seen.
 pub const EPOCH_GAP: i32 = 1_000_000;
@@ -23,13 +22,7 @@ const RECOVERIES: &str = "odeon:recoveries";
 
 /// Adds the time of its recovery to a [`recovered_image`], in milliseconds since 1970.
 pub fn note_recovery(image: &mut MetadataImage, now_ms: i64) {
-    let record = ConfigRecord {
-        resource_type: ConfigResourceType::Topic.code(),
-        resource_name: RECOVERIES.to_owned(),
-        name: now_ms.to_string(),
-        value: Some(image.cluster_id().to_string()),
-        ..Default::default()
-    };
+    let record = entry(RECOVERIES, now_ms.to_string(), Some(image.cluster_id().to_string()));
     image.apply(&record.into());
 }
 

@@ -53,7 +53,7 @@ pub(crate) fn retired_dir_name(partition: &TopicPartition, id: [u8; 16], suffix:
 }
 
 /// Parses the name of a partition directory. Returns `None` for any other name.
-pub(crate) fn parse_dir_name(name: &str) -> Option<TopicPartition> {
+pub fn parse_dir_name(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
     let plain = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
     if !plain || !is_legal_topic(topic) {
