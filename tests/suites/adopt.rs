@@ -91,6 +91,32 @@ fn a_topic_of_another_log_directory_is_served_with_its_records_and_its_groups() 
     assert_eq!(rest.lines().count(), after.len() - 4_000);
 }
 
+#[test]
+fn a_gap_is_not_reported_as_proof_of_compaction() {
+    let mut node = NodeProcess::start(&[]);
+    let at = node.address().to_string();
+    ok("topic create orders --partitions 1", &["-b", &at], "");
+    ok("produce orders -K :", &["-b", &at], "k:v\n");
+    node.stop("TERM");
+    let segment = "00000000000000000000.log";
+    let mut bytes = std::fs::read(node.data().join("orders-0").join(segment)).unwrap();
+    // The batch is repeated at offset 2. Its checksum does not cover the base offset.
+    let second = bytes.len();
+    bytes.extend_from_within(..);
+    bytes[second + 7] = 2;
+    let home = tempfile::tempdir().unwrap();
+    let source = home.path().join("gaps-0");
+    std::fs::create_dir(&source).unwrap();
+    std::fs::write(source.join(segment), bytes).unwrap();
+
+    let text = ok("topic adopt", &[path(&source), "--data", path(&node.data())], "");
+    assert!(text.contains("gaps, from compaction or lost records"), "{text}");
+    let remedy = text.lines().find_map(|line| line.split_once("run: odeon ")).unwrap().1;
+    node.start_again();
+    assert_eq!(records(&node, "gaps").len(), 2);
+    ok(remedy, &["-b", &at], "");
+}
+
 /// The entries of a log directory whose names end with `end`.
 fn directories(data: &Path, end: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(data).unwrap();

@@ -82,7 +82,8 @@ pub struct AdoptedTopic {
     pub topic_id: TopicId,
     /// What was found in each partition.
     pub partitions: Vec<SourceReport>,
-    /// Whether the source was compacted although the new topic's `cleanup.policy` does not compact.
+    /// Whether the source's offsets have gaps although the new topic's `cleanup.policy` does not compact. Compaction
+    /// leaves gaps, but so do lost records.
     pub was_compacted: bool,
     /// The number of closed segments that retention will delete at its next check.
     pub expired_segments: usize,

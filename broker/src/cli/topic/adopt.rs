@@ -295,8 +295,8 @@ fn print(
     }
     if adopted.was_compacted {
         output::line(&format!(
-            "  note: the source topic was compacted; to keep compacting: odeon topic alter \
-                 {name} --set cleanup.policy=compact"
+            "  note: the offsets have gaps, from compaction or lost records; only if the source topic was \
+                 compacted, run: odeon topic alter {name} --set cleanup.policy=compact"
         ))?;
     }
     for error in &adopted.left_behind {
