@@ -19,7 +19,8 @@ pub struct Seams {
     pub rng: Arc<Rng>,
     /// Where blocking work runs.
     pub blocking: Blocking,
-    /// The runtime for components that other work must never stall. With `None`, the node creates one.
+    /// The runtime for components that other work must never stall. With `None`, or a runtime with several worker
+    /// threads, the node creates one.
     pub system: Option<tokio::runtime::Handle>,
 }
 

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use odeon_mesh::{Mesh, MeshError};
 
 mod client;
+mod conflicts;
 mod hello;
 mod rejection;
 mod server;

@@ -91,7 +91,7 @@ impl Quorum {
     /// The state machine is restored from the newest snapshot before this returns. Later entries are applied once a
     /// leader commits (see [`QuorumRole::ready`]).
     ///
-    /// Call it on the runtime that shall run the engine. Not cancel safe.
+    /// Call it on the runtime that shall run the engine, which must have one worker thread. Not cancel safe.
     ///
     /// # Errors
     /// The configuration is invalid, or the log belongs to another replica, cannot be read, or has lost durable data.
@@ -103,6 +103,11 @@ impl Quorum {
 
     async fn start_engine(config: QuorumConfig) -> Result<Self, StartError> {
         check(&config)?;
+        // A replication task checks that its term is current and then reads the commit index. If the engine ran in
+        // between, a later term's index could make a follower apply an entry that was overwritten.
+        if tokio::runtime::Handle::current().metrics().num_workers() > 1 {
+            return Err(StartError::Config("its runtime must have one worker thread".into()));
+        }
         let own = config.replica();
         let cluster_id: Arc<str> = config.cluster_id.as_str().into();
         let (store, snapshots) = open(&config).await?;
@@ -121,6 +126,7 @@ impl Quorum {
             cluster_id: cluster_id.clone(),
             own,
             peers: Arc::clone(&config.peers),
+            conflicts: Arc::default(),
         };
         let raft = Raft::build(own, Arc::new(engine), network.clone(), store.clone(), machine)
             .await

@@ -1,6 +1,7 @@
 //! Whole replicas, alone and together.
 
 mod elections;
+mod faults;
 mod members;
 mod power;
 mod rollback;
@@ -18,7 +19,17 @@ use odeon_kernel::clock::SystemClock;
 use odeon_kernel::disk::RealDisk;
 use odeon_model::Uuid;
 
-use crate::{NoPeers, Peers, Quorum, QuorumConfig, QuorumRole, StateMachine, Voter};
+use crate::{NoPeers, Peers, Quorum, QuorumConfig, QuorumRole, StateMachine, Timers, Voter};
+
+/// The timers that a node derives from its election timeout.
+fn node_timers(election: Duration) -> Timers {
+    Timers {
+        heartbeat: election / 3,
+        election_min: election,
+        election_max: election * 5 / 3,
+        ..Timers::default()
+    }
+}
 
 /// Remembers what it was given.
 #[derive(Debug, Default)]

@@ -1,11 +1,12 @@
 //! Sends Raft requests to other replicas. Each request names its cluster and its target replica, and has a deadline.
 
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::SharedClock;
+use odeon_kernel::locks::lock;
 use odeon_mesh::Window;
 use openraft::OptionalSend;
 use openraft::errors::Unreachable;
@@ -16,6 +17,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
+use super::conflicts::Conflicts;
 use super::wire::{Ballot, Chunk, Envelope, Message, Reply, Request, decode, encode};
 use super::{Peers, ask};
 use crate::rollback::Report;
@@ -37,6 +39,7 @@ pub(crate) struct Network {
     pub(crate) cluster_id: Arc<str>,
     pub(crate) own: ReplicaId,
     pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) conflicts: Arc<Mutex<Conflicts>>,
 }
 
 impl Network {
@@ -186,14 +189,25 @@ impl RaftNetworkV2<Types> for Client {
         rpc.entries.truncate(count);
         let last = rpc.entries.last().map(|entry| entry.log_id);
         let deadline = option.soft_ttl();
-        match self.call(rpc.into(), RPCTypes::AppendEntries, deadline).await? {
-            Reply::Appended(reply) => Ok(match AppendEntriesResponse::<Types>::from(reply) {
-                AppendEntriesResponse::Success if is_partial => {
-                    AppendEntriesResponse::PartialSuccess(last)
-                }
-                response => response,
-            }),
-            other => Err(unexpected(&other)),
+        let (node, prev) = (self.target.node_id, rpc.prev_log_id);
+        let since = lock(&self.network.conflicts).count();
+        let response = match self.call(rpc.into(), RPCTypes::AppendEntries, deadline).await? {
+            Reply::Appended(reply) => AppendEntriesResponse::<Types>::from(reply),
+            other => return Err(unexpected(&other)),
+        };
+        let mut conflicts = lock(&self.network.conflicts);
+        match response {
+            AppendEntriesResponse::Conflict => {
+                conflicts.record(node, prev);
+                Ok(response)
+            }
+            AppendEntriesResponse::Success if conflicts.contradict(node, last.or(prev), since) => {
+                Err(unreachable("the follower may have lost the entries that it acknowledged"))
+            }
+            AppendEntriesResponse::Success if is_partial => {
+                Ok(AppendEntriesResponse::PartialSuccess(last))
+            }
+            _ => Ok(response),
         }
     }
 

@@ -9,9 +9,10 @@ use odeon_kernel::sim::{Bug, plant};
 use odeon_kernel::{SharedDisk, spawn};
 use odeon_mesh::Cut;
 
+use super::faults::MARKED;
 use super::simulated::{DIR, ELECTION, Simulated, simulate};
-use crate::MeshPeers;
 use crate::bootstrap::{announce_loading, verify};
+use crate::{MeshPeers, ProposeError, Quorum};
 
 #[test]
 fn a_restored_voter_or_learner_catches_up_with_an_idle_leader_from_entries_or_a_snapshot() {
@@ -34,6 +35,53 @@ fn a_restored_voter_or_learner_catches_up_with_an_idle_leader_from_entries_or_a_
             assert_eq!(cluster.leader(), leader);
         });
     }
+}
+
+/// Returns the end of a voter's log, as the leader knows it.
+fn log_end(leader: &Quorum, node: i32) -> i64 {
+    let voters = leader.status().voters;
+    voters.iter().find(|voter| voter.node_id == node).unwrap().log_end_offset
+}
+
+#[test]
+fn an_acknowledgement_that_arrives_after_a_rollback_does_not_count_towards_a_majority() {
+    simulate(0, 5, |mut cluster| async move {
+        cluster.converge("first").await;
+        cluster.converge("second").await;
+        let (term, leader) = cluster.leader().unwrap();
+        let [restored, third, fourth, fifth] = [0, 1, 2, 3].map(|step| (leader + step) % 5 + 1);
+        let (quorum, faults) = (cluster.quorums[&leader].clone(), cluster.faults.clone());
+        let copy = cluster.disks[&restored].fork();
+
+        // An entry reaches two of the five voters.
+        faults.lock().unwrap().blocked = vec![third, fourth, fifth];
+        let outcome = quorum.propose(term, Bytes::from(MARKED)).await;
+        assert!(matches!(outcome, Err(ProposeError::Unknown)), "{outcome:?}");
+        let end = log_end(&quorum, leader);
+        assert_eq!(log_end(&quorum, restored), end);
+
+        // After a failed append, the engine sends its commit index in a request without an id. The response
+        // acknowledges the entry again, and is delayed until a heartbeat has revealed the rollback.
+        let (release, released) = tokio::sync::oneshot::channel();
+        faults.lock().unwrap().delay = Some((restored, released));
+        faults.lock().unwrap().blocked.push(restored);
+        quorum.proposer(term).propose(Bytes::from(MARKED), |_| {});
+        cluster.until(|_| faults.lock().unwrap().has_responded.then_some(())).await;
+        cluster.kill(restored);
+        cluster.disks.insert(restored, copy);
+        cluster.start(restored).await;
+        cluster.until(|_| (log_end(&quorum, restored) < end).then_some(())).await;
+        release.send(()).unwrap();
+
+        // Another voter stores the entry before the next heartbeat, so two voters have it again.
+        faults.lock().unwrap().blocked = vec![restored, fourth, fifth];
+        cluster.until(|_| (log_end(&quorum, third) >= end).then_some(())).await;
+        assert!(quorum.status().high_watermark < end, "two of five voters committed an entry");
+
+        faults.lock().unwrap().blocked.clear();
+        assert_eq!(cluster.converge("last").await, ["first", "second", MARKED, MARKED, "last"]);
+        assert_eq!(cluster.leader(), Some((term, leader)));
+    });
 }
 
 /// Commits an entry on two voters, rolls one of them back, and restarts all in the order that `seed` selects.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,8 +10,9 @@ use odeon_kernel::sim::{self, Pace, SimClock, SimDisk};
 use odeon_kernel::{Blocking, Rng, SharedClock, SharedDisk};
 use odeon_mesh::LocalNetwork;
 
-use super::{Recorder, config};
-use crate::{MeshPeers, Quorum, Timers};
+use super::faults::{Faults, FaultyPeers};
+use super::{Recorder, config, node_timers};
+use crate::{MeshPeers, Quorum};
 
 pub(super) const ELECTION: Duration = Duration::from_secs(1);
 pub(super) const DIR: &str = "/meta/__cluster_metadata-0";
@@ -19,6 +20,7 @@ pub(super) const DIR: &str = "/meta/__cluster_metadata-0";
 pub(super) struct Simulated {
     pub(super) clock: SharedClock,
     pub(super) network: LocalNetwork,
+    pub(super) faults: Arc<Mutex<Faults>>,
     pub(super) disks: BTreeMap<i32, SimDisk>,
     pub(super) quorums: BTreeMap<i32, Quorum>,
     pub(super) recorders: BTreeMap<i32, Recorder>,
@@ -44,6 +46,7 @@ where
         let mut cluster = Simulated {
             network: LocalNetwork::new(shared.clone()),
             clock: shared,
+            faults: Arc::default(),
             disks: BTreeMap::new(),
             quorums: BTreeMap::new(),
             recorders: BTreeMap::new(),
@@ -60,7 +63,8 @@ where
 impl Simulated {
     pub(super) async fn start(&mut self, node: i32) {
         let recorder = Recorder::default();
-        let peers = Arc::new(MeshPeers(Arc::new(self.network.node(node))));
+        let mesh = MeshPeers(Arc::new(self.network.node(node)));
+        let peers = Arc::new(FaultyPeers { mesh, faults: self.faults.clone() });
         let mut config = config(node, &self.voters, Path::new("/meta"), peers, &recorder);
         let new_disk = || SimDisk::new(self.clock.clone());
         let disk: SharedDisk = Arc::new(self.disks.entry(node).or_insert_with(new_disk).clone());
@@ -70,12 +74,7 @@ impl Simulated {
         config.disk = disk;
         config.clock = self.clock.clone();
         config.blocking = Blocking::Delayed(Pace::default());
-        config.timers = Timers {
-            heartbeat: ELECTION / 3,
-            election_min: ELECTION,
-            election_max: ELECTION * 5 / 3,
-            ..Timers::default()
-        };
+        config.timers = node_timers(ELECTION);
         config.limits.snapshot_entries = 15;
         config.limits.kept_entries = 0;
         config.limits.segment_bytes = 200;

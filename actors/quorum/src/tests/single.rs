@@ -219,3 +219,10 @@ async fn the_methods_of_release_0_1_1_still_work() {
     assert!(quorum.barrier(term).await.unwrap() > read);
     quorum.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_runtime_with_several_threads_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let error = Quorum::start(alone(dir.path(), &Recorder::default())).await.unwrap_err();
+    assert!(error.to_string().contains("one worker thread"), "{error}");
+}

@@ -7,7 +7,7 @@ use odeon_kernel::clock::{Clock, SystemClock};
 use odeon_mesh::{Cut, LocalNetwork, LocalOptions, Mesh};
 use odeon_model::Uuid;
 
-use super::{Recorder, config, directory, in_time, until};
+use super::{Recorder, config, directory, in_time, node_timers, until};
 use crate::{MeshPeers, ProposeError, Quorum, QuorumConfig, ReplicaId};
 
 pub(super) const NODES: [i32; 3] = [1, 2, 3];
@@ -52,6 +52,8 @@ impl Cluster {
         config.directory_id = directory_id;
         config.contacts = NODES.to_vec();
         config.endpoint = format!("node{node}:9093");
+        // With shorter timers, a stall on a busy machine causes elections that the tests do not expect.
+        config.timers = node_timers(Duration::from_secs(1));
         (self.adjust)(&mut config);
         let quorum = Quorum::start(config).await.unwrap();
         self.recorders.insert(node, recorder);

@@ -10,9 +10,10 @@ pub(super) struct SystemRuntime {
 }
 
 impl SystemRuntime {
-    /// Uses the given runtime, or starts the thread of the quorum, the controller and the heartbeats.
+    /// Uses the given runtime, or starts the thread of the quorum, the controller and the heartbeats. A given
+    /// runtime with several threads is not used, because the quorum is only correct on one.
     pub(super) fn start(given: Option<tokio::runtime::Handle>) -> Result<Self, NodeError> {
-        if let Some(handle) = given {
+        if let Some(handle) = given.filter(|handle| handle.metrics().num_workers() == 1) {
             let runtime = None;
             return Ok(Self { handle, runtime });
         }
@@ -39,5 +40,16 @@ impl Drop for SystemRuntime {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_given_runtime_with_several_threads_is_replaced() {
+        let system = SystemRuntime::start(Some(tokio::runtime::Handle::current())).unwrap();
+        assert_eq!(system.handle.metrics().num_workers(), 1);
     }
 }
