@@ -1,13 +1,23 @@
 //! The binary's allocator. A service that embeds a node chooses its own.
 
-use std::alloc::{GlobalAlloc, Layout};
+use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::ffi::{c_int, c_long};
+use std::sync::LazyLock;
 
 use mimalloc::MiMalloc;
+use odeon_kernel::system::{address_space_limit, limit_malloc_arenas};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
+
+/// mimalloc reserves 32 MiB of address space for each thread, and a node can have more than 512 threads.
+const MIMALLOC_ADDRESS_SPACE_BYTES: u64 = 64 << 30;
+
+/// Whether the system's allocator replaces mimalloc, because `ulimit -v` is too low. The first allocation decides.
+static USES_SYSTEM: LazyLock<bool> = LazyLock::new(|| {
+    address_space_limit().is_some_and(|bytes| bytes < MIMALLOC_ADDRESS_SPACE_BYTES)
+});
 
 /// A larger block has a page of its own in mimalloc.
 const LARGE_BYTES: usize = 64 << 10;
@@ -56,23 +66,33 @@ fn count_large(bytes: usize) {
     }
 }
 
-// SAFETY: each method passes its arguments to mimalloc unchanged, and counting neither allocates nor panics.
+// SAFETY: each method passes its arguments unchanged, always to the same allocator. Choosing it and counting neither
+// allocate nor panic.
 #[expect(unsafe_code, reason = "the trait is unsafe")]
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if *USES_SYSTEM {
+            return unsafe { System.alloc(layout) };
+        }
         count(layout.size());
         unsafe { MiMalloc.alloc(layout) }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        if *USES_SYSTEM {
+            return unsafe { System.alloc_zeroed(layout) };
+        }
         count(layout.size());
         unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        if *USES_SYSTEM {
+            return unsafe { System.realloc(block, layout, size) };
+        }
         if size > LARGE_BYTES {
             count_large(size.saturating_sub(layout.size()));
         }
@@ -81,6 +101,9 @@ unsafe impl GlobalAlloc for Allocator {
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        if *USES_SYSTEM {
+            return unsafe { System.dealloc(block, layout) };
+        }
         unsafe { MiMalloc.dealloc(block, layout) }
     }
 }
@@ -88,6 +111,7 @@ unsafe impl GlobalAlloc for Allocator {
 /// Sets the allocator's options. Call it before any thread is started. `MIMALLOC_PURGE_DELAY` takes precedence.
 #[expect(unsafe_code, reason = "the mimalloc crate has no binding for options")]
 pub(crate) fn configure() {
+    limit_malloc_arenas();
     // SAFETY: the function checks the option's range, and no other thread reads the options yet.
     unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) }
 }

@@ -198,8 +198,11 @@ fn run_parsed(command: Command, plugins: Vec<Plugin>) -> ExitCode {
     if let Err(failure) = logging::start(is_node) {
         return failure.report();
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = match runtime {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        builder.worker_threads(odeon_kernel::system::usable_cores());
+    }
+    let runtime = match builder.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
             return Failure::new(format!("failed to start the async runtime: {error}")).report();

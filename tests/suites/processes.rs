@@ -117,6 +117,29 @@ fn a_node_grows_its_descriptor_table_before_it_needs_it() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_node_with_many_threads_serves_in_a_limited_address_space() {
+    let home = tempfile::TempDir::with_prefix("odeon-ulimit-").expect("a temporary directory");
+    let [port] = odeon_tests::process::free_port_pairs::<1>();
+    let address = format!("127.0.0.1:{port}");
+    let mut shell = std::process::Command::new("/bin/sh");
+    shell.args(["-c", r#"ulimit -v 2097152 && exec "$0" "$@""#]).arg(binary());
+    shell.args(["start", "--json", "--console", "off", "--listen", &address]);
+    // The defaults of Tokio and glibc for 64 cores.
+    shell.env("TOKIO_WORKER_THREADS", "64").env("MALLOC_ARENA_MAX", "512");
+    let node = Process::start(shell.current_dir(home.path()), &home.path().join("node.log"));
+    let node = node.expect("the binary starts");
+    node.ready().expect("the node is ready");
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let client = at(&address).await;
+        create(&client, "limited", 1).await;
+        produce(&client, "limited", 0, "x").await;
+    });
+    let reserved_kib = odeon_launcher::status_kib(node.id(), "VmSize:").expect("a size");
+    assert!(reserved_kib < 1 << 20, "{reserved_kib} KiB");
+}
+
+#[test]
 fn routine_events_of_many_partitions_are_logged_as_summaries() {
     const PARTITIONS: i32 = 150;
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

@@ -40,6 +40,9 @@ pub enum OpenMode {
 /// A lock that is held until it is dropped.
 pub trait DirLock: Send + Sync + Debug {}
 
+/// The result of [`DiskFile::pin`]. Like an open file, it keeps a removed file's space in use until it is dropped.
+pub trait FilePin: Send + Sync + Debug {}
+
 /// A handle for syncing a whole file system.
 pub trait DiskTree: Send + Sync + Debug {
     /// Makes everything that was written to the file system durable: bytes, lengths and directory entries. Fails if any
@@ -180,6 +183,11 @@ pub trait DiskFile: Send + Sync + Debug {
     /// at most. Nothing is durable before [`DiskFile::sync_data`], but an error is a failed sync. A disk may ignore it.
     fn write_back(&self) -> io::Result<()> {
         Ok(())
+    }
+    /// Makes the system remember a failed write-back while the file is closed, so that a later handle's sync reports
+    /// it. Takes no descriptor. `None` if the disk has no pins, and an error if they are used up.
+    fn pin(&self) -> io::Result<Option<Box<dyn FilePin>>> {
+        Ok(None)
     }
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;

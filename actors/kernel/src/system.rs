@@ -70,7 +70,7 @@ pub fn raise_descriptor_limit() {
     let Some(current) = current else {
         return;
     };
-    // macOS reports no hard limit, but rejects values above `kern.maxfilesperproc`.
+    // macOS reports no hard limit, but older versions reject values above `kern.maxfilesperproc`.
     let candidates =
         std::iter::successors(Some(maximum.unwrap_or(1 << 20)), |limit| Some(limit / 2));
     for limit in candidates.take_while(|limit| *limit > current) {
@@ -97,10 +97,41 @@ pub fn reserved_memory_limit() -> Option<u64> {
     limits.into_iter().flatten().min()
 }
 
-/// How many files and sockets the process may have open.
+/// The limit on address space (`ulimit -v`), in bytes. Does not allocate.
+pub fn address_space_limit() -> Option<u64> {
+    getrlimit(Resource::As).current
+}
+
+/// Allows glibc's allocator one arena for each GiB of a limited address space. By default it has up to eight for each
+/// core, and each reserves 64 MiB. Call it before any thread is started.
+pub fn limit_malloc_arenas() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    #[expect(unsafe_code, reason = "rustix has no binding for mallopt")]
+    if let Some(bytes) = address_space_limit() {
+        // SAFETY: the call takes no pointer, and locks the allocator.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, (bytes >> 30).clamp(1, 64) as i32) };
+    }
+}
+
+/// The number of cores for which to start threads: all, unless [`reserved_memory_limit`] is too low for their stacks.
+pub fn usable_cores() -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    cores_within(cores, reserved_memory_limit())
+}
+
+fn cores_within(cores: usize, limit_bytes: Option<u64>) -> usize {
+    limit_bytes.map_or(cores, |bytes| (bytes / MEMORY_PER_CORE).max(2).min(cores as u64) as usize)
+}
+
+/// With this much for each core, the stacks of its threads take about 2% of the limit.
+const MEMORY_PER_CORE: u64 = 128 << 20;
+
+/// How many files and sockets the process may have open. On macOS, `kern.maxfilesperproc` can make that fewer than
+/// `getrlimit` reports.
+#[expect(unsafe_code, reason = "rustix has no binding for getdtablesize")]
 pub fn descriptor_limit() -> usize {
-    let limit = getrlimit(Resource::Nofile).current;
-    limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
+    // SAFETY: the call has no arguments and changes nothing.
+    usize::try_from(unsafe { libc::getdtablesize() }).unwrap_or(usize::MAX)
 }
 
 /// Whether a socket got one of the last file descriptors, which are reserved for the node's files and not for more
@@ -124,6 +155,23 @@ mod tests {
     use rustix::net::{AddressFamily, SocketType, socket, sockopt};
 
     use super::*;
+
+    #[test]
+    fn a_low_ulimit_reduces_the_cores_to_no_fewer_than_two() {
+        assert_eq!(cores_within(192, None), 192);
+        assert_eq!(cores_within(192, Some(1 << 40)), 192);
+        assert_eq!(cores_within(192, Some(2 << 30)), 16);
+        assert_eq!(cores_within(192, Some(100 << 20)), 2);
+        assert_eq!(cores_within(1, Some(100 << 20)), 1);
+    }
+
+    #[test]
+    fn the_descriptor_limit_is_the_one_that_the_system_enforces() {
+        let limit = descriptor_limit();
+        let beyond = rustix::io::fcntl_dupfd_cloexec(io::stderr(), limit as i32);
+        assert_eq!(beyond.unwrap_err(), Errno::INVAL);
+        assert_eq!(getrlimit(Resource::Nofile).current, Some(limit as u64));
+    }
 
     #[test]
     fn an_unpaced_socket_leaves_the_systems_congestion_control() {

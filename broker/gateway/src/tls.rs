@@ -11,7 +11,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -89,7 +88,7 @@ impl TlsListeners {
         audit: Arc<AuditLog>,
     ) -> Result<Self, String> {
         let start = || {
-            let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+            let cores = odeon_kernel::system::usable_cores();
             Builder::new_multi_thread()
                 .worker_threads(cores.div_ceil(4))
                 .thread_name("odeon-tls")

@@ -14,7 +14,11 @@ use crate::histogram::{Histogram, HistogramSnapshot};
 use crate::system::uses_linux_calls;
 
 #[cfg(target_os = "linux")]
+mod java_lock;
+#[cfg(target_os = "linux")]
 mod linux;
+#[cfg(target_os = "linux")]
+mod pin;
 
 static SYNC_DURATIONS: Histogram = Histogram::new();
 
@@ -122,7 +126,7 @@ impl Disk for RealDisk {
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
         rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
         #[cfg(target_os = "linux")]
-        linux::lock_against_java(&file)?;
+        java_lock::add(&file)?;
         Ok(Box::new(RealLock(file)))
     }
 }
@@ -236,6 +240,11 @@ impl DiskFile for RealFile {
             return linux::write_back(&self.file, self.len()?);
         }
         Ok(())
+    }
+
+    #[cfg(target_os = "linux")]
+    fn pin(&self) -> io::Result<Option<Box<dyn super::FilePin>>> {
+        pin::pin(&self.file).map(Some)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -180,6 +180,9 @@ impl DiskFile for SyncBatchingFile {
     fn write_back(&self) -> io::Result<()> {
         self.file.write_back()
     }
+    fn pin(&self) -> io::Result<Option<Box<dyn super::FilePin>>> {
+        self.file.pin()
+    }
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len)
     }

@@ -18,8 +18,10 @@ use crate::error::{At, Result};
 use crate::file_io::tail::{MAX_TAILS, Tail, TailedFile, Tails};
 
 mod descriptor_retry;
+mod pinning;
 
 pub(crate) use descriptor_retry::DescriptorRetryDisk;
+use pinning::{PinState, PinningFile};
 
 /// A directory whose path may change while its files are open.
 #[derive(Debug)]
@@ -128,6 +130,8 @@ pub(crate) struct FileSlot {
     disk: SharedDisk,
     cache: Arc<FileCache>,
     handle: Mutex<Option<Arc<dyn DiskFile>>>,
+    /// Outlasts an eviction, but not [`FileSlot::close`].
+    pin_state: Mutex<Option<Arc<PinState>>>,
     used: AtomicBool,
     /// Only the file of a segment's batches has one.
     tail: OnceLock<Arc<Tail>>,
@@ -146,6 +150,7 @@ impl FileSlot {
             disk: disk.clone(),
             cache: cache.clone(),
             handle: Mutex::new(None),
+            pin_state: Mutex::new(None),
             used: AtomicBool::new(false),
             tail: OnceLock::new(),
         })
@@ -219,6 +224,9 @@ impl FileSlot {
             }
             let path = self.path();
             let file = self.disk.open(&path, mode).at("opening", &path)?;
+            let new_state = || PinState::new(&self.disk, &self.folder);
+            let state = lock(&self.pin_state).get_or_insert_with(new_state).clone();
+            let file: Arc<dyn DiskFile> = Arc::new(PinningFile { file, state });
             self.cache.open.fetch_add(1, Ordering::Relaxed);
             *handle = Some(file.clone());
             file
@@ -227,9 +235,11 @@ impl FileSlot {
         Ok(opened)
     }
 
-    /// Closes the file if it is open.
+    /// Closes and unpins a file that is synced, or whose writes are not needed.
     pub(crate) fn close(&self) {
-        self.forget(&mut lock(&self.handle));
+        let mut handle = lock(&self.handle);
+        *lock(&self.pin_state) = None;
+        self.forget(&mut handle);
     }
 
     /// Does not block, so it also returns true while another thread may be opening the file.
@@ -237,7 +247,7 @@ impl FileSlot {
         !self.handle.try_lock().is_ok_and(|handle| handle.is_none())
     }
 
-    /// As [`FileSlot::close`], but returns false if another thread is opening the file.
+    /// Evicts the file. Returns false if another thread is opening it.
     fn try_close(&self) -> bool {
         match self.handle.try_lock() {
             Ok(mut handle) => self.forget(&mut handle),

@@ -6,7 +6,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{AtFlags, CWD, FallocateFlags, FlockOperation, Mode, OFlags};
+use rustix::fs::{AtFlags, CWD, FallocateFlags, Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use super::RealFile;
@@ -111,19 +111,6 @@ pub(super) fn read_cached_at(
 
 fn is_in_memory(file: &File) -> bool {
     rustix::fs::fstatfs(file).is_ok_and(|stat| MEMORY_FILE_SYSTEMS.contains(&(stat.f_type as u32)))
-}
-
-/// Adds the kind of lock that Java takes, so that Apache Kafka and a node never share a directory. Only on Linux is
-/// it independent of `flock`.
-pub(super) fn lock_against_java(file: &File) -> io::Result<()> {
-    if rustix::fs::fstatfs(file)?.f_type == rustix::fs::NFS_SUPER_MAGIC {
-        // On NFS both kinds are the same, and the second would conflict with the first.
-        return Ok(());
-    }
-    match rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive) {
-        Err(Errno::ACCESS | Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
-        locked => Ok(locked?),
-    }
 }
 
 /// See [`DiskFile::write_back`]. The last step is left to the sync that follows.
