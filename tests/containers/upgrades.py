@@ -145,6 +145,12 @@ def check_values():
     )
     assert ports("replicas=3") == {9092, 9644}
     assert ports("tlsSecret=tls,registry.enabled=true,connectRest.enabled=true") == {9092, 9644, 8081, 8083}
+    assert "0.0.0.0" not in str(render(CHART, "tlsSecret=tls,registry.enabled=true,connectRest.enabled=true"))
+    first, grown = (
+        render(CHART, values)["StatefulSet", "odeon"]
+        for values in ["storage.size=20Gi", "storage.size=1Ti,storage.initialSize=20Gi"]
+    )
+    assert grown["spec"] == first["spec"] and grown["metadata"]["annotations"] == {"odeon/storage-size": "1Ti"}
     try:
         render(CHART, "connectRest.enabled=true")
     except RuntimeError as error:
@@ -154,9 +160,9 @@ def check_values():
 
 
 class Release:
-    def __init__(self, helm, name, chart):
+    def __init__(self, helm, name, chart, *options: str):
         self.program, self.name = helm, name
-        self.helm("install", chart, "--set=image=first,secret=s")
+        self.helm("install", chart, "--set=image=first,secret=s", *options)
         for index in range(3):
             self.start(f"{name}-{index}")
         self.wait_for_budget(3)
@@ -250,6 +256,41 @@ def check_upgrade(helm, name, released):
     print(f"{name}: {Path(released).stem} was upgraded and rolled back with at most one pod down", flush=True)
 
 
+def check_growth(helm: Path, name: str, released: str) -> None:
+    """No storage driver runs, so this reports the claims' capacities."""
+    claims = [f"data-{name}-{index}" for index in range(3)]
+
+    def report(capacity: str) -> None:
+        status = json.dumps({"status": {"phase": "Bound", "capacity": {"storage": capacity}}})
+        for claim in claims:
+            kubectl(f"patch pvc {claim} --subresource status --patch", status)
+
+    def requests() -> set[str]:
+        return {get(f"pvc {claim}")["spec"]["resources"]["requests"]["storage"] for claim in claims}
+
+    kind = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass"}
+    kubectl("create -f -", stdin=json.dumps({**kind, "metadata": {"name": name}, "provisioner": "test"}))
+    release = Release(helm, name, released, f"--set=storage.className={name}")
+    report("20Gi")
+    release.helm("upgrade", CHART, "--reuse-values", "--set=storage.size=1Ti")
+    failed = subprocess.run([CHART / "rollout.sh", name], capture_output=True, text=True, timeout=60)
+    assert failed.returncode == 1 and "set storage.size=20Gi" in failed.stderr, failed
+    release.helm("upgrade", CHART, "--reuse-values", "--set=storage.size=20Gi")
+    release.roll_out()
+
+    kubectl(f"patch storageclass {name} --patch", '{"allowVolumeExpansion": true}')
+    release.helm("upgrade", CHART, "--reuse-values", "--set=storage.size=1Ti")
+    with process([CHART / "rollout.sh", name], subprocess.DEVNULL) as script:
+        until(lambda: requests() == {"1Ti"})
+        assert script.poll() is None, "the script did not wait for the volumes"
+        report("1Ti")
+        assert script.wait(60) == 0
+    for change in [["rollback"], ["upgrade", CHART, "--reuse-values", "--set=storage.size=900Gi"]]:
+        release.helm(*change)
+        assert release.roll_out() == [] and requests() == {"1Ti"}
+    print(f"{name}: the volumes grew without a restart, and did not shrink", flush=True)
+
+
 def main():
     charts = list(released_charts())
     assert charts, "no released commit has a chart"
@@ -260,6 +301,8 @@ def main():
             check_unchanged(released)
             check_upgrade(HELM_3, f"helm3-{number}", released)
             check_upgrade(HELM_4, f"helm4-{number}", released)
+        check_growth(HELM_3, "growth3", charts[-1])
+        check_growth(HELM_4, "growth4", charts[-1])
 
 
 main()

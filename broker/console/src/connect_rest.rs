@@ -89,7 +89,7 @@ impl Api {
     /// Logs and delays the rejection of a user or password that is not in the credentials file.
     async fn report_failed_login(&self, http: &HttpRequest) {
         if self.warnings.is_due("login", self.clock.monotonic()) {
-            let host = http.peer_addr().map(|peer| peer.ip().to_string());
+            let host = http.peer_addr().map(|peer| peer.ip().to_canonical().to_string());
             tracing::warn!(host, "a client failed to log in to Connect's REST API");
         }
         actix_rt::time::sleep(FAILURE_DELAY).await;

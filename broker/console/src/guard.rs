@@ -15,7 +15,7 @@ pub(crate) fn channel(request: &HttpRequest) -> Channel {
 /// The address of the request's connection. Forwarding headers are not trusted.
 pub(crate) fn address(request: &HttpRequest) -> std::net::IpAddr {
     let unknown = std::net::Ipv4Addr::UNSPECIFIED.into();
-    request.peer_addr().map_or(unknown, |peer| peer.ip())
+    request.peer_addr().map_or(unknown, |peer| peer.ip().to_canonical())
 }
 
 /// Finds out who sent a request.

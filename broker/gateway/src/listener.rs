@@ -91,8 +91,8 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// Binds `host:port`; port 0 takes any free one. No host means every interface, IPv6 too where there is
-    /// any; of a name's addresses those of IPv4 come first, as with Java.
+    /// Binds `host:port`; port 0 takes any free one. No host, or `::`, means every interface, IPv6 too where there
+    /// is any; of a name's addresses those of IPv4 come first, as with Java.
     ///
     /// # Errors
     /// The address is in use, may not be used, or does not resolve.
@@ -104,7 +104,13 @@ impl Listening {
         if !host.is_empty() {
             addresses.sort_by_key(SocketAddr::is_ipv6);
         }
-        let listener = TcpListener::bind(&addresses[..]).await?;
+        let listener = match TcpListener::bind(&addresses[..]).await {
+            Err(error) if falls_back_to_ipv4(host, &error) => {
+                tracing::info!(port, %error, "IPv6 is unavailable, so the port accepts only IPv4");
+                TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?
+            }
+            bound => bound?,
+        };
         let address = listener.local_addr()?;
         Ok(Self { socket: Arc::new(listener.into_std()?), address, client_queue: None })
     }
@@ -318,6 +324,13 @@ impl Actor for Listener {
     }
 }
 
+/// Whether `host` is every interface, and `error` is not about the port. A kernel without IPv6 gives `EAFNOSUPPORT`,
+/// which has no `ErrorKind`.
+fn falls_back_to_ipv4(host: &str, error: &io::Error) -> bool {
+    host.parse::<Ipv6Addr>().is_ok_and(|address| address.is_unspecified())
+        && !matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied)
+}
+
 /// The delay of a connection that was just accepted. Later ones stay in the socket's backlog meanwhile.
 fn creation_wait(gateway: &GatewayState) -> Duration {
     let per_second = gateway.node.broker_number("max.connection.creation.rate");
@@ -395,6 +408,26 @@ impl Actor for Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_ipv6_wildcard_falls_back_to_ipv4_and_not_from_a_taken_port() {
+        let no_ipv6 = io::Error::other("Address family not supported by protocol");
+        assert!(falls_back_to_ipv4("::", &no_ipv6));
+        assert!(!falls_back_to_ipv4("::1", &no_ipv6));
+        assert!(!falls_back_to_ipv4("::", &io::ErrorKind::AddrInUse.into()));
+    }
+
+    #[tokio::test]
+    async fn a_wildcard_accepts_each_address_family_that_the_machine_has() {
+        for host in ["", "::"] {
+            let listening = Listening::bind(host, 0).await.unwrap();
+            for loopback in ["127.0.0.1", "::1"] {
+                let exists = TcpListener::bind((loopback, 0)).await.is_ok();
+                let connected = TcpStream::connect((loopback, listening.address().port())).await;
+                assert_eq!(connected.is_ok(), exists, "{host:?} from {loopback}");
+            }
+        }
+    }
 
     #[test]
     fn an_address_with_an_override_has_its_own_limit() {

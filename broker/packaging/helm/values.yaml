@@ -37,7 +37,10 @@ extraVolumes: []
 extraVolumeMounts: []
 
 storage:
+  # After you raise it, rollout.sh grows the volumes. No volume shrinks.
   size: 20Gi
+  # The size at the installation. Needed to raise size with `helm template`, which cannot read it from the cluster.
+  initialSize: ""
   # Empty selects the default class.
   className: ""
 

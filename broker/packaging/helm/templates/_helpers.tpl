@@ -47,11 +47,11 @@ inter.broker.listener.name: CLIENT
 controller.quorum.bootstrap.servers: {{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $domain }}:9093{{ end }}
 odeon.cluster.secret.file: /run/odeon/cluster-secret
 {{- if (.Values.registry).enabled }}
-odeon.registry.listener: 0.0.0.0:8081
+odeon.registry.listener: "[::]:8081"
 {{- end }}
 {{- if (.Values.connectRest).enabled }}
 {{- if not .Values.tlsSecret }}{{ fail "connectRest.enabled needs tlsSecret, for the API's logins" }}{{ end }}
-odeon.connect.listeners: http://0.0.0.0:8083
+odeon.connect.listeners: http://:8083
 {{- end }}
 {{- if .Values.tlsSecret }}
 listener.security.protocol.map: CLIENT:SASL_SSL,CONTROLLER:SSL

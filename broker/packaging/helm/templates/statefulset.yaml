@@ -1,10 +1,18 @@
 {{- if lt (int .Values.replicas) 3 }}{{ fail "replicas must be at least 3" }}{{ end }}
+{{- /* Kubernetes does not validate the size in an annotation. */}}
+{{- if not (regexMatch "^[0-9.]+([kMGTPE]|[KMGTPE]i|[eE][+]?[0-9]+)?$" (toString .Values.storage.size)) }}
+{{- fail "storage.size must be a quantity such as 20Gi" }}
+{{- end }}
 {{- define "odeon.statefulSet" }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ .Release.Name }}
   labels: {{ include "odeon.labels" . }}
+  {{- if ne (toString .claimSize) (toString .Values.storage.size) }}
+  # rollout.sh grows the claims to this size.
+  annotations: {odeon/storage-size: {{ quote .Values.storage.size }}}
+  {{- end }}
 spec:
   serviceName: {{ .Release.Name }}-nodes
   replicas: {{ .Values.replicas }}
@@ -46,7 +54,8 @@ spec:
           {{- if .Values.maintenance }}
           command: [sleep, infinity]
           {{- else }}
-          args: [start, --console, "0.0.0.0:9644"]
+          # Probes use the pod's primary address. This accepts both families, or IPv4 if the kernel has no IPv6.
+          args: [start, --console, "[::]:9644"]
           readinessProbe:
             httpGet: {path: /health, port: 9644}
             periodSeconds: 5
@@ -122,7 +131,7 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.storage.size }}
+            storage: {{ .claimSize }}
 {{- end }}
 
 {{- /*
@@ -144,7 +153,12 @@ with a partition that stops no pod.
 {{- end }}
 {{- end }}
 {{- end }}
+{{- /* A claim template is immutable, so every revision keeps the first size. That also lets a rollback succeed. */}}
+{{- $claimSize := .Values.storage.initialSize | default .Values.storage.size }}
+{{- range dig "spec" "volumeClaimTemplates" list $live }}
+{{- $claimSize = .spec.resources.requests.storage }}
+{{- end }}
 {{- range $strategies }}
 ---
-{{- include "odeon.statefulSet" (dict "strategy" . "Release" $.Release "Values" $.Values) }}
+{{- include "odeon.statefulSet" (dict "strategy" . "claimSize" $claimSize "Release" $.Release "Values" $.Values) }}
 {{- end }}
