@@ -203,7 +203,7 @@ impl Cache {
         let content = Arc::new(self.download(view, segment, span).await?);
         self.storage.publish(view, |published| {
             published.unreadable.take_if(|one| {
-                !one.error.is_bad_object() || (*offset..content.span.end).contains(&one.offset)
+                !one.error.is_lasting() || (*offset..content.span.end).contains(&one.offset)
             });
         });
         self.change(download, |chunk| {

@@ -6,6 +6,9 @@ use odeon_model::{ErrorCode, LeaderEpoch, Offset, Uuid};
 use super::StoreError;
 use super::envelope::VERSION;
 
+/// The error code of S3 for an object in an archive storage class.
+pub(super) const ARCHIVED_CODE: &str = "InvalidObjectState";
+
 /// Why the bytes of an object cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
@@ -101,6 +104,15 @@ impl TieringError {
     /// Returns whether an object is missing or corrupt, so that a retry cannot succeed.
     pub(super) fn is_bad_object(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::Store(StoreError::NotFound(_)))
+    }
+
+    /// Returns whether one object stays unreadable until an operator acts. An archived object is intact, so it must
+    /// not be repaired like a bad one.
+    pub(super) fn is_lasting(&self) -> bool {
+        match self {
+            Self::Store(StoreError::Failed { reason, .. }) => reason.contains(ARCHIVED_CODE),
+            _ => self.is_bad_object(),
+        }
     }
 
     pub(super) fn corrupt(key: &str, reason: impl ToString) -> Self {

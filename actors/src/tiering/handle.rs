@@ -19,7 +19,7 @@ use super::{Manifest, RemotePartition, SharedStore, TieringError};
 use crate::partition::PartitionView;
 use crate::tiering::TieringContext;
 
-/// How long a failed read is reported if no reader tries again, unless an object is missing or corrupt.
+/// How long a failed read is reported if no reader tries again, unless an object is missing, corrupt or archived.
 const FAILED_READ_EXPIRY: Duration = Duration::from_secs(60);
 
 /// A node's remote storage. Cheap to clone.
@@ -71,10 +71,10 @@ pub(super) struct FailedRead {
 }
 
 impl Published {
-    /// A missing or corrupt object is not replaced by an error that may pass.
+    /// A missing, corrupt or archived object is not replaced by an error that may pass.
     pub(super) fn note_failed_read(&mut self, offset: Offset, error: &TieringError, now: Duration) {
         let earlier = self.unreadable.as_ref().filter(|one| one.is_current(now));
-        if error.is_bad_object() || !earlier.is_some_and(|one| one.error.is_bad_object()) {
+        if error.is_lasting() || !earlier.is_some_and(|one| one.error.is_lasting()) {
             self.unreadable = Some(FailedRead {
                 offset,
                 error: error.clone(),
@@ -86,12 +86,12 @@ impl Published {
 
 impl FailedRead {
     fn duration(&self, now: Duration) -> Duration {
-        let end = if self.error.is_bad_object() { now } else { self.times.end };
+        let end = if self.error.is_lasting() { now } else { self.times.end };
         end.saturating_sub(self.times.start)
     }
 
     fn is_current(&self, now: Duration) -> bool {
-        self.error.is_bad_object() || now < self.times.end + FAILED_READ_EXPIRY
+        self.error.is_lasting() || now < self.times.end + FAILED_READ_EXPIRY
     }
 }
 

@@ -46,6 +46,9 @@ impl std::fmt::Debug for MemoryStore {
 }
 
 impl MemoryStore {
+    /// Reads of an object with these contents fail as if it were in an archive storage class.
+    pub const ARCHIVED: &str = super::error::ARCHIVED_CODE;
+
     /// Creates an empty bucket without faults.
     pub fn new(clock: SharedClock, seed: u64) -> Self {
         Self {
@@ -112,6 +115,10 @@ impl Store for MemoryStore {
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         self.request(key, |objects| {
             let bytes = objects.get(key).ok_or_else(|| StoreError::NotFound(key.to_owned()))?;
+            if bytes.starts_with(Self::ARCHIVED.as_bytes()) {
+                let reason = Self::ARCHIVED.to_owned();
+                return Err(StoreError::Failed { key: key.to_owned(), reason });
+            }
             let within = |position: u64| position.min(bytes.len() as u64) as usize;
             Ok(bytes.slice(within(range.start)..within(range.end)))
         })

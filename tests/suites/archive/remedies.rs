@@ -108,6 +108,25 @@ fn a_missing_segment_is_given_up_with_the_earlier_records() {
 }
 
 #[test]
+fn an_archived_segment_stays_in_health_until_it_is_restored_and_read() {
+    simulate(nodes(1), |cluster| async move {
+        let orders = Tiered::uploaded(&cluster).await;
+        let (key, archived) =
+            (orders.keys(".log").remove(0), odeon_actors::tiering::MemoryStore::ARCHIVED);
+        let intact = orders.replace(&key, Some(archived.into()));
+        cluster.client("reader").fetch(1, TOPIC, 0, 0, 200).await.unwrap_err();
+        // Neither a read of newer segments nor the lack of retries ends the report.
+        assert_eq!(orders.topic.fetch(0, 3).await.len(), 7);
+        orders.pass(61).await;
+        let health = orders.health().await;
+        assert!(health.contains(&key) && health.contains(archived), "{health}");
+        orders.replace(&key, intact);
+        orders.assert_holds(0..10).await;
+        assert_eq!(orders.health().await, "");
+    });
+}
+
+#[test]
 fn a_corrupt_branch_is_put_back_or_deleted_with_its_directory() {
     for is_put_back in [true, false] {
         simulate(nodes(1), move |cluster| async move {

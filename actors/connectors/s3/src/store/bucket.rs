@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use object_store::PutResult;
 use object_store::aws::AmazonS3;
 use object_store::path::Path;
+use object_store::{GetOptions, ObjectStore, PutResult};
 use odeon_connect::{Access, ConfigError, Properties};
 
 use super::errors::Explainer;
@@ -18,7 +18,7 @@ pub struct Bucket {
     /// Makes the requests.
     pub client: AmazonS3,
     explainer: Explainer,
-    has_reported_versioning: AtomicBool,
+    has_checked_versioning: AtomicBool,
 }
 
 impl Bucket {
@@ -55,15 +55,28 @@ impl Bucket {
         Ok(Self {
             client: builder.build().map_err(endpoint::unusable)?,
             explainer: Explainer::new(&config, &url),
-            has_reported_versioning: AtomicBool::new(false),
+            has_checked_versioning: AtomicBool::new(false),
         })
     }
 
     /// Returns a warning with the remedy for the first write which shows that the bucket keeps deleted objects.
-    pub fn versioning_warning(&self, written: &PutResult) -> Option<&'static str> {
+    pub async fn versioning_warning(
+        &self,
+        path: &Path,
+        written: &PutResult,
+    ) -> Option<&'static str> {
         // While versioning is suspended, new objects have the version `null`, and a deletion removes them.
-        let is_versioned = written.version.as_deref().is_some_and(|id| !["", "null"].contains(&id));
-        (is_versioned && !self.has_reported_versioning.swap(true, Ordering::Relaxed)).then_some(
+        let is_version = |id: Option<&str>| id.is_some_and(|id| !["", "null"].contains(&id));
+        if !is_version(written.version.as_deref())
+            || self.has_checked_versioning.load(Ordering::Relaxed)
+        {
+            return None;
+        }
+        // Cloudflare R2 has no versioning, and returns a version only for writes. The next write retries a failure.
+        let options = GetOptions::new().with_range(Some(0..1_u64));
+        let read = self.client.get_opts(path, options).await.ok()?;
+        let is_first = !self.has_checked_versioning.swap(true, Ordering::Relaxed);
+        (is_first && is_version(read.meta.version.as_deref())).then_some(
             "the bucket of tiered storage has versioning, so deleted segments and replaced manifests stay readable \
              and take space, unless a lifecycle rule expires noncurrent versions (NoncurrentVersionExpiration) and \
              delete markers (ExpiredObjectDeleteMarker)",
@@ -84,14 +97,20 @@ mod tests {
     use crate::store::mock::Mock;
 
     #[tokio::test]
-    async fn only_the_first_write_that_gets_a_version_gives_a_warning() {
+    async fn only_the_first_object_that_is_written_and_read_with_a_version_gives_a_warning() {
         let mock = Mock::start(|head| {
-            let status = match head.split(' ').nth(1).unwrap() {
-                "/lake/versioned" => "200 OK\r\netag: 1\r\nx-amz-version-id: 3HL4kqtJ",
-                "/lake/suspended" => "200 OK\r\netag: 1\r\nx-amz-version-id: null",
+            let status = match head.split(" HTTP").next().unwrap() {
+                "PUT /lake/versioned" | "PUT /lake/r2" => {
+                    "200 OK\r\netag: 1\r\nx-amz-version-id: 3HL4kqtJ"
+                }
+                "PUT /lake/suspended" => "200 OK\r\netag: 1\r\nx-amz-version-id: null",
+                "GET /lake/versioned" => {
+                    "206 OK\r\ncontent-range: bytes 0-0/1\r\nx-amz-version-id: 3HL4kqtJ"
+                }
+                "GET /lake/r2" => "206 OK\r\ncontent-range: bytes 0-0/1",
                 _ => "200 OK\r\netag: 1",
             };
-            (status, String::new())
+            (status, "a".to_owned())
         })
         .await;
         let properties = [
@@ -102,12 +121,17 @@ mod tests {
         ];
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let access = Access::new(Vec::new(), Vec::new(), Default::default());
-        let bucket = Bucket::new(properties.into_iter().collect(), &access, 1_000).unwrap();
-        for (key, warns) in
-            [("plain", false), ("suspended", false), ("versioned", true), ("versioned", false)]
+        for (key, warns, reads) in
+            [("plain", false, 0), ("suspended", false, 0), ("r2", false, 1), ("versioned", true, 1)]
         {
-            let written = bucket.client.put(&key.into(), "".into()).await.unwrap();
-            assert_eq!(bucket.versioning_warning(&written).is_some(), warns, "{key}");
+            let bucket = Bucket::new(properties.iter().cloned().collect(), &access, 1_000).unwrap();
+            let path = Path::from(key);
+            for expected in [warns, false] {
+                let written = bucket.client.put(&path, "a".into()).await.unwrap();
+                let warning = bucket.versioning_warning(&path, &written).await;
+                assert_eq!(warning.is_some(), expected, "{key}");
+            }
+            assert_eq!(mock.requests().len(), 2 + reads, "{key}");
         }
     }
 }

@@ -10,6 +10,8 @@ use super::endpoint::KEY_ID;
 use crate::config::S3Config;
 
 const BUCKET: &str = "s3.bucket.name";
+const ARCHIVED: &str = "the object is in an archive storage class; remove the bucket's rule that archives objects, \
+    restore them (RestoreObject), and copy each onto itself in the class STANDARD";
 
 #[derive(Debug)]
 pub(super) struct Explainer {
@@ -113,6 +115,7 @@ impl Explainer {
                     self.bucket
                 ),
             ),
+            "InvalidObjectState" => ("", ARCHIVED.into()),
             "AuthorizationHeaderMalformed"
             | "InvalidRegion"
             | "IllegalLocationConstraintException" => {
@@ -265,6 +268,15 @@ mod tests {
             let text = forbidden(keys, action, "AccessDenied", message);
             assert!(text.contains(advice), "{text}");
         }
+    }
+
+    #[test]
+    fn an_archived_object_has_a_remedy_and_keeps_the_code_that_tiered_storage_looks_for() {
+        let text = forbidden(&[], "s3:GetObject", "InvalidObjectState", "Not valid");
+        assert!(
+            text.ends_with(&format!("{ARCHIVED} (403 InvalidObjectState Not valid)")),
+            "{text}"
+        );
     }
 
     #[test]

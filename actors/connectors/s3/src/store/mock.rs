@@ -13,7 +13,7 @@ pub(super) struct Mock {
 }
 
 impl Mock {
-    /// `respond` gets the head of a request without a body, and returns the status with any headers, and the body.
+    /// `respond` gets the head of a request, and returns the status with any headers, and the body.
     pub(super) async fn start(
         respond: impl Fn(&str) -> (&'static str, String) + Send + 'static,
     ) -> Self {
@@ -25,6 +25,9 @@ impl Mock {
         server.spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let head = read_head(&mut stream).await;
+                // Closing a socket with unread bytes would reset the connection.
+                let unread = header(&head, "content-length").map_or(0, |it| it.parse::<usize>().unwrap());
+                stream.read_exact(&mut vec![0; unread]).await.unwrap();
                 let (status, body) = respond(&head);
                 seen.lock().unwrap().push(head);
                 let length = body.len();
@@ -41,6 +44,10 @@ impl Mock {
     pub(super) fn requests(&self) -> Vec<String> {
         std::mem::take(&mut self.heads.lock().unwrap())
     }
+}
+
+pub(super) fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
+    head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
 }
 
 pub(super) async fn read_head(stream: &mut TcpStream) -> String {

@@ -131,7 +131,7 @@ impl Backend {
         let written = client.put_opts(&path, payload, mode.into()).await;
         let written = written.map_err(|error| self.error("s3:PutObject", key, &path, &error))?;
         if let Location::Bucket(bucket) = &self.location
-            && let Some(warning) = bucket.versioning_warning(&written)
+            && let Some(warning) = bucket.versioning_warning(&path, &written).await
         {
             tracing::warn!("{warning}");
         }
