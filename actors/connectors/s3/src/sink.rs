@@ -55,10 +55,7 @@ impl Sink for S3Sink {
     }
 
     async fn check(config: S3Config, task: &TaskContext) -> Vec<ConfigError> {
-        let probed = async {
-            let naming = Arc::clone(Encoder::new(&config)?.naming());
-            Store::new(&config, task)?.probe(naming.prefix()).await
-        };
+        let probed = async { Store::new(&config, task)?.probe().await };
         probed.await.err().into_iter().collect()
     }
 
@@ -70,7 +67,7 @@ impl Sink for S3Sink {
         let encoder = Encoder::new(&config).map_err(ConnectError::fatal)?;
         let store = Store::new(&config, task).map_err(ConnectError::fatal)?;
         // Without this, a task that cannot write would count as running until its first rotation.
-        store.probe(encoder.naming().prefix()).await?;
+        store.probe().await?;
         let open = OpenObjects {
             partitions: BTreeMap::new(),
             rotation: Rotation::new(&config).map_err(ConnectError::fatal)?,
