@@ -24,6 +24,8 @@ var categories = []string{
 // events holds the keys and values, which are generated beforehand from a fixed seed.
 type events struct {
 	keys, values [][]byte
+	// The mean size of a value.
+	meanBytes float64
 }
 
 type line struct {
@@ -60,6 +62,7 @@ func newEvents() events {
 			panic(err)
 		}
 		e.values = append(e.values, value)
+		e.meanBytes += float64(len(value)) / distinctValues
 	}
 	return e
 }

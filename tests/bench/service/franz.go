@@ -14,8 +14,10 @@ import (
 
 // franz uses franz-go, which is idempotent with acks=all by default, and whose consumer has fetch sessions.
 type franz struct {
-	producer, consumer *kgo.Client
-	acknowledged       func(*kgo.Record, error)
+	producers    []*kgo.Client
+	sent         int
+	consumer     *kgo.Client
+	acknowledged func(*kgo.Record, error)
 }
 
 func newGroupID(o options) string {
@@ -35,28 +37,32 @@ func tlsConfig(o options) *tls.Config {
 	return &tls.Config{RootCAs: authorities}
 }
 
-func newFranz(o options, r *recorder) (client, error) {
-	security := kgo.DialTLSConfig(tlsConfig(o))
-	brokers := kgo.SeedBrokers(strings.Split(o.bootstrap, ",")...)
-	producer, err := kgo.NewClient(brokers, security, kgo.DefaultProduceTopic(o.topic), kgo.ProducerLinger(linger),
-		kgo.ProducerBatchCompression(kgo.Lz4Compression()), kgo.MaxBufferedRecords(maxBufferedRecords),
+func newKgo(o options, more ...kgo.Opt) *kgo.Client {
+	c, err := kgo.NewClient(append(more, kgo.SeedBrokers(strings.Split(o.bootstrap, ",")...),
+		kgo.DialTLSConfig(tlsConfig(o)), kgo.DefaultProduceTopic(o.topic), kgo.ProducerLinger(linger),
 		// With the default of 5 s, a run would wait that long for a topic that was just created.
-		kgo.MetadataMinAge(250*time.Millisecond))
-	if err != nil {
-		return nil, err
-	}
-	f := &franz{producer: producer, acknowledged: func(record *kgo.Record, err error) {
+		kgo.MetadataMinAge(250*time.Millisecond))...)
+	check("the client's options are invalid", err)
+	return c
+}
+
+func newFranz(o options, r *recorder) (client, error) {
+	f := &franz{acknowledged: func(record *kgo.Record, err error) {
 		r.acknowledged(record.Partition, decodeDue(record.Headers[0].Value), err)
 	}}
+	codec := kgo.NoCompression()
+	if o.compresses {
+		codec = kgo.Lz4Compression()
+	}
+	for range o.producers {
+		buffer := kgo.MaxBufferedRecords(maxBufferedRecords / o.producers)
+		f.producers = append(f.producers, newKgo(o, kgo.ProducerBatchCompression(codec), buffer))
+	}
 	if !o.consumes {
 		return f, nil
 	}
-	f.consumer, err = kgo.NewClient(brokers, security, kgo.ConsumerGroup(newGroupID(o)), kgo.ConsumeTopics(o.topic),
-		kgo.ConsumeStartOffset(kgo.NewOffset().AtEnd()), kgo.FetchMaxWait(500*time.Millisecond),
-		kgo.MetadataMinAge(250*time.Millisecond))
-	if err != nil {
-		return nil, err
-	}
+	f.consumer = newKgo(o, kgo.ConsumerGroup(newGroupID(o)), kgo.ConsumeTopics(o.topic),
+		kgo.ConsumeStartOffset(kgo.NewOffset().AtEnd()), kgo.FetchMaxWait(500*time.Millisecond))
 	go func() {
 		for {
 			fetches := f.consumer.PollFetches(context.Background())
@@ -73,7 +79,9 @@ func newFranz(o options, r *recorder) (client, error) {
 
 func (f *franz) produce(key, value []byte, due time.Duration) {
 	headers := []kgo.RecordHeader{{Key: dueHeader, Value: encodeDue(due)}}
-	f.producer.Produce(context.Background(), &kgo.Record{Key: key, Value: value, Headers: headers}, f.acknowledged)
+	producer := f.producers[f.sent%len(f.producers)]
+	f.sent++
+	producer.Produce(context.Background(), &kgo.Record{Key: key, Value: value, Headers: headers}, f.acknowledged)
 }
 
 func (f *franz) close() {

@@ -31,7 +31,7 @@ func newLibrdkafka(o options, r *recorder) (client, error) {
 		"bootstrap.servers":            o.bootstrap,
 		"enable.idempotence":           true,
 		"enable.sparse.connections":    o.sparse,
-		"compression.type":             "lz4",
+		"compression.type":             map[bool]string{true: "lz4", false: "none"}[o.compresses],
 		"linger.ms":                    int(linger.Milliseconds()),
 		"queue.buffering.max.messages": maxBufferedRecords,
 		"go.delivery.report.fields":    "none",

@@ -32,9 +32,11 @@ type recorder struct {
 	// The partitions that have delivered a record to the end of its path.
 	reached map[int32]bool
 	// Acknowledgements that arrived during the interval, whenever their records were due.
-	records        int
-	acks, endToEnd []time.Duration
-	stopped        bool
+	records          int
+	acks, endToEnd   []time.Duration
+	stopped          bool
+	drainMBPerSecond float64
+	removedReplicas  int
 }
 
 type figures struct {
@@ -44,6 +46,11 @@ type figures struct {
 	AckMax     float64 `json:"ack_max_ms"`
 	ConsumeP50 float64 `json:"end_to_end_p50_ms"`
 	ConsumeP99 float64 `json:"end_to_end_p99_ms"`
+	// Of values, before compression. SentMB includes the warm-up.
+	MBPerSecond      float64 `json:"mb_s"`
+	SentMB           float64 `json:"sent_mb"`
+	DrainMBPerSecond float64 `json:"drain_mb_s"`
+	RemovedReplicas  int     `json:"removed_replicas"`
 }
 
 func newRecorder(o options) *recorder {
@@ -123,6 +130,9 @@ func (r *recorder) timeInterval() {
 	r.start.Store(int64(start))
 	time.Sleep(start - r.now())
 	fmt.Println("start")
+	if r.backlog != "" {
+		r.drainMBPerSecond = drain(r.options)
+	}
 	time.Sleep(start + r.duration - r.now())
 	fmt.Println("stop")
 	r.mutex.Lock()
@@ -150,6 +160,9 @@ func (r *recorder) await(sent int) (figures, error) {
 		AckMax:     quantileMs(r.acks, 1),
 		ConsumeP50: quantileMs(r.endToEnd, 0.5),
 		ConsumeP99: quantileMs(r.endToEnd, 0.99),
+
+		DrainMBPerSecond: r.drainMBPerSecond,
+		RemovedReplicas:  r.removedReplicas,
 	}, nil
 }
 

@@ -40,6 +40,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("balancer", ""),
     ("steady --blocked-disk", "--minutes 1"),
     ("powercut", "--seeds 10"),
+    ("power-loss", "--seeds 4"),
     ("slow-tests", ""),
     ("limits", ""),
     ("manual", ""),

@@ -29,6 +29,7 @@ mod monitoring;
 mod nodes;
 mod package;
 mod portable;
+mod power_loss;
 mod procedures;
 mod queues;
 mod records;
@@ -205,6 +206,8 @@ enum Command {
         #[arg(long, default_value_t = 2000)]
         seeds: u64,
     },
+    /// Cut the power of nodes under load on ext4 and XFS, and check that no acknowledged record is lost; needs root
+    PowerLoss(power_loss::Arguments),
     /// Simulate clusters of three to five nodes under faults, each from a seed
     Sim(sim::Arguments),
     /// Fuzz the parsers, log recovery and a node's connections with libFuzzer
@@ -278,6 +281,7 @@ fn main() -> ExitCode {
         Command::Steady { minutes, blocked_disk } => crash::steady(minutes, blocked_disk),
         Command::Failover(arguments) => failover::run(&arguments),
         Command::Powercut { seeds } => crash::power(seeds),
+        Command::PowerLoss(arguments) => power_loss::run(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),
         Command::Dist => versus::dist::run(),
         Command::Versus(arguments) => versus::run(&arguments),

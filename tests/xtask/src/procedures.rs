@@ -32,17 +32,22 @@ fn home() -> Result<PathBuf> {
     Ok(std::path::absolute(sh::target().join("procedures"))?)
 }
 
-/// The command that runs a Python script of `tests` with the arguments `odeon` and `home`.
-pub(crate) fn runner(script: &str, odeon: &Path, home: &Path) -> Result<Command> {
+/// Installs the Kafka client into a virtual environment in `home`, and returns its interpreter.
+pub(crate) fn python(home: &Path) -> Result<PathBuf> {
     let python = home.join("venv/bin/python");
     if !python.exists() {
         sh::run(Command::new("python3").args(["-m", "venv"]).arg(home.join("venv")))?;
     }
     sh::run(Command::new(&python).args(["-m", "pip", "install", "--quiet", CLIENT]))?;
+    Ok(python)
+}
+
+/// The command that runs a Python script of `tests` with the arguments `odeon` and `home`.
+pub(crate) fn runner(script: &str, odeon: &Path, home: &Path) -> Result<Command> {
     // The manual's host names and ports exist only in these namespaces, and no process outlives them.
     let mut runner = Command::new("unshare");
     runner.args("--map-root-user --net --pid --mount-proc --kill-child".split(' '));
-    runner.arg(python).arg("-B").arg(sh::root().join("tests").join(script));
+    runner.arg(python(home)?).arg("-B").arg(sh::root().join("tests").join(script));
     runner.arg(odeon).arg(home);
     Ok(runner)
 }

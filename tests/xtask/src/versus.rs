@@ -2,7 +2,7 @@
 //!
 //! By default it measures an ordinary service's load with default settings (`service.rs`). `--peak` saturates few
 //! partitions with librdkafka instead (`rows.rs`), and `--gate` runs both and fails if a goal is missed. `scale`
-//! compares clusters with thousands of partitions (`scale.rs`).
+//! compares clusters with thousands of partitions (`scale.rs`), and `volume` on slower disks (`service/volume.rs`).
 //!
 //! Both brokers run all the time and are loaded in alternating order, with the same congestion control
 //! (`namespace.rs`). Kafka's JIT compiler is warmed up first. For the peak loads, the page cache grows into memory that
@@ -113,6 +113,8 @@ pub(crate) struct Arguments {
 enum Benchmark {
     /// Many partitions or nodes: creation, idle cost, a kill, a restart and a read
     Scale(scale::Arguments),
+    /// The service load on models of cloud volumes, one for each node; needs root
+    Volume(Box<service::volume::Arguments>),
 }
 
 fn positive_seconds(text: &str) -> std::result::Result<f64, &'static str> {
@@ -174,8 +176,11 @@ struct Bench {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    if let Some(Benchmark::Scale(scale)) = &arguments.benchmark {
-        return scale::run(scale, &binary(arguments)?);
+    if let Some(benchmark) = &arguments.benchmark {
+        return match benchmark {
+            Benchmark::Scale(scale) => scale::run(scale, &binary(arguments)?),
+            Benchmark::Volume(volume) => service::volume::run(volume, || binary(arguments)),
+        };
     }
     let (service_rows, peak_rows) = arguments.rows();
     if service_rows.is_empty() && peak_rows.is_empty() && !arguments.clients {

@@ -16,6 +16,7 @@ mod neighbour;
 mod report;
 mod rows;
 mod run;
+pub(super) mod volume;
 
 use report::Measured;
 pub(super) use report::System;
@@ -229,13 +230,25 @@ impl Service<'_> {
         system: System,
         cluster: &'a Nodes,
     ) -> Result<Load<'a>> {
+        self.create_with(topic, row, system, cluster, &[])
+    }
+
+    /// Creates a topic with settings of the form `KEY=VALUE`.
+    fn create_with<'a>(
+        &'a self,
+        topic: &str,
+        row: &Row,
+        system: System,
+        cluster: &'a Nodes,
+        configs: &[String],
+    ) -> Result<Load<'a>> {
         let (partitions, replicas) = (row.partitions.to_string(), row.nodes.to_string());
         let mut create = self.topic_command("create", topic, cluster);
         create.args(["--partitions", &partitions, "--replication-factor", &replicas]);
         if system == System::PageCache {
             create.args(["--config", PAGE_CACHE]);
         }
-        sh::run(&mut create)?;
+        sh::run(create.args(configs.iter().map(|config| format!("--config={config}"))))?;
         Ok(Load { program: self.program, cluster, topic: topic.to_owned(), row: *row })
     }
 

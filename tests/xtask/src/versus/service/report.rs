@@ -7,10 +7,11 @@ use crate::versus::gate::verdict;
 use crate::versus::stats::Spread;
 
 /// A broker and its settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum System {
     Odeon,
     /// The binary of `--baseline`.
+    #[value(skip)]
     Baseline,
     Kafka,
     /// A topic of Odeon with Kafka's durability.

@@ -127,7 +127,7 @@ pub(crate) fn named(part: &str) -> Vec<Row> {
     all.filter(|row| row.name().contains(part)).collect()
 }
 
-const fn row(
+pub(super) const fn row(
     nodes: usize,
     client: Client,
     partitions: u32,

@@ -34,6 +34,12 @@ pub(super) struct Figures {
     pub(super) ack_max_ms: f64,
     pub(super) end_to_end_p50_ms: f64,
     pub(super) end_to_end_p99_ms: f64,
+    /// The rate of acknowledged values, before compression.
+    pub(super) mb_s: f64,
+    /// All values, also those of the warm-up.
+    pub(super) sent_mb: f64,
+    pub(super) drain_mb_s: f64,
+    pub(super) removed_replicas: f64,
 }
 
 /// One run.

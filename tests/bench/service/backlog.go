@@ -1,0 +1,43 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// fill writes at least o.fillMB of values to the topic.
+func fill(o options) error {
+	producer := newKgo(o, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(maxBufferedRecords))
+	defer producer.Close()
+	stalled := time.AfterFunc(timeout, func() { fail("the topic was not filled", context.DeadlineExceeded) })
+	events := newEvents()
+	acknowledged := func(_ *kgo.Record, err error) { check("a record was not written", err) }
+	for n, left := 0, o.fillMB*1e6; left > 0; n++ {
+		key, value := events.get(n)
+		producer.Produce(context.Background(), &kgo.Record{Key: key, Value: value}, acknowledged)
+		left -= len(value)
+		if n%maxBufferedRecords == 0 {
+			stalled.Reset(timeout)
+		}
+	}
+	return producer.Flush(context.Background())
+}
+
+// drain reads the backlog to its end, or for the measured time, and returns the rate in MB/s.
+func drain(o options) float64 {
+	began, bytes := time.Now(), 0
+	interval, cancel := context.WithTimeout(context.Background(), o.duration)
+	defer cancel()
+	consumer := newKgo(o, kgo.ConsumeTopics(o.backlog))
+	defer consumer.Close()
+	for bytes < o.backlogMB*1e6 && interval.Err() == nil {
+		fetches := consumer.PollFetches(interval)
+		if interval.Err() == nil {
+			check("the backlog was not read", fetches.Err())
+		}
+		fetches.EachRecord(func(record *kgo.Record) { bytes += len(record.Value) })
+	}
+	return float64(bytes) / 1e6 / time.Since(began).Seconds()
+}

@@ -1,0 +1,178 @@
+//! The rows on volumes, and one run of each.
+
+use std::num::NonZeroU32;
+use std::process::Command;
+
+use clap::ValueEnum;
+
+use super::{Arguments, Cluster};
+use crate::sh::{self, Result};
+use crate::versus::memory::evict;
+use crate::versus::service::rows::{Client, row};
+use crate::versus::service::{Load, Row, Sample, Service, System};
+
+const TOPIC: &str = "service";
+const NEIGHBOUR: &str = "neighbour";
+
+/// The names and values of a run's columns.
+pub(super) type Figures = Vec<(&'static str, f64)>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Scenario {
+    /// One producer at full speed
+    Full,
+    /// 50 producers at full speed
+    #[value(name = "full-50")]
+    FullMany,
+    /// One producer at 53 MB/s
+    Fixed,
+    /// 50 producers at 53 MB/s in all
+    #[value(name = "fixed-50")]
+    FixedMany,
+    /// 53 MB/s while retention deletes segments
+    Retention,
+    /// 53 MB/s while another topic is deleted
+    Deletion,
+    /// 53 MB/s while another topic is read from the volume
+    Backlog,
+    /// A light load on three nodes
+    Healthy,
+    /// Three nodes at full speed
+    Flood,
+    /// A light load on three nodes, of which one takes 100 ms for a flush
+    SlowDisk,
+}
+
+impl Scenario {
+    pub(super) fn name(self) -> String {
+        self.to_possible_value().expect("no row is skipped").get_name().to_owned()
+    }
+
+    pub(super) fn nodes(self) -> usize {
+        if matches!(self, Self::Healthy | Self::Flood | Self::SlowDisk) { 3 } else { 1 }
+    }
+
+    fn row(self, arguments: &Arguments) -> Row {
+        let fixed = |rate: u32| arguments.rate.map_or(rate, NonZeroU32::get);
+        let (partitions, rate) = match self {
+            Self::Full | Self::FullMany | Self::Flood => (48, 0),
+            Self::Healthy | Self::SlowDisk => (6, fixed(200)),
+            _ => (48, fixed(80_000)),
+        };
+        let partitions = arguments.partitions.map_or(partitions, NonZeroU32::get);
+        row(self.nodes(), Client::FranzGo, partitions, rate, &[])
+    }
+
+    /// Measures once, on new topics. The volumes' limits apply only while the load runs.
+    pub(super) fn run(
+        self,
+        service: &Service<'_>,
+        arguments: &Arguments,
+        cluster: &Cluster,
+        seconds: f64,
+    ) -> Result<Figures> {
+        let (row, nodes, preload_mb) = (self.row(arguments), &cluster.nodes, arguments.preload_mb);
+        let fill =
+            |load: &Load<'_>| sh::run(load.command(seconds).arg(format!("-fill-mb={preload_mb}")));
+        let mut configs = Vec::new();
+        if self == Self::Retention {
+            // The preload is two and a half segments for each partition.
+            let segment =
+                (u64::from(preload_mb.get()) * 400_000 / u64::from(row.partitions)).max(1 << 20);
+            configs.push(format!("segment.bytes={segment}"));
+            configs.push(format!("retention.bytes={}", 2 * segment));
+        }
+        let load = service.create_with(TOPIC, &row, cluster.system, nodes, &configs)?;
+        let mut neighbour = None;
+        cluster.control(&format!("flush-us {}", arguments.flush_us))?;
+        match self {
+            Self::Retention => fill(&load)?,
+            Self::Deletion | Self::Backlog => {
+                let other = service.create(NEIGHBOUR, &row, cluster.system, nodes)?;
+                fill(&other)?;
+                neighbour = Some(other);
+                evict(&nodes.folders(NEIGHBOUR)?)?;
+            }
+            Self::SlowDisk => cluster.control_one(3, "flush-us 100000")?,
+            _ => {}
+        }
+        let (before_mb, mut segments) = (cluster.sync()?, Vec::new());
+        cluster.control("limits 1")?;
+        let sample = load.run_with(self.command(arguments, &load, seconds), &mut || {
+            match self {
+                Self::Retention => segments = cluster.segments(TOPIC)?,
+                Self::Deletion => sh::run(&mut service.topic_command("delete", NEIGHBOUR, nodes))?,
+                _ => {}
+            }
+            Ok(())
+        })?;
+        if self == Self::Retention && segments.iter().all(|segment| segment.exists()) {
+            return Err("retention deleted no segment during the run; raise --seconds".into());
+        }
+        if self == Self::Deletion && !nodes.folders(NEIGHBOUR)?.is_empty() {
+            eprintln!(
+                "warning: the deletion outlasted the run; raise --seconds to measure all of it"
+            );
+        }
+        cluster.control("limits 0")?;
+        let mut figures = common_figures(&sample, cluster.sync()? - before_mb);
+        if self.nodes() > 1 {
+            figures.push(("replicas removed", sample.figures.removed_replicas));
+            figures.push(("slow disks", slow_disks(service, cluster)? as f64));
+        }
+        if let Some(other) = neighbour {
+            if self == Self::Backlog {
+                figures.push(("drain MB/s", sample.figures.drain_mb_s));
+                service.delete(&other)?;
+            }
+            other.await_deletion()?;
+        }
+        service.delete(&load)?;
+        cluster.trim()?;
+        Ok(figures)
+    }
+
+    fn command(self, arguments: &Arguments, load: &Load<'_>, seconds: f64) -> Command {
+        let producers = if matches!(self, Self::FullMany | Self::FixedMany) { 50 } else { 1 };
+        let producers = arguments.producers.map_or(producers, NonZeroU32::get);
+        let warm_up = if self == Self::SlowDisk { arguments.settle } else { 2 };
+        let mut command = load.command(seconds);
+        command.arg("-compress=false").arg(format!("-producers={producers}"));
+        command.args([format!("-warm-up={warm_up}s"), format!("-watch-isr={}", self.nodes() > 1)]);
+        if self == Self::Backlog {
+            command
+                .args(["-backlog", NEIGHBOUR])
+                .arg(format!("-backlog-mb={}", arguments.preload_mb));
+        }
+        command
+    }
+}
+
+fn common_figures(sample: &Sample, written_mb: f64) -> Figures {
+    vec![
+        ("MB/s", sample.figures.mb_s),
+        ("p50 ms", sample.figures.end_to_end_p50_ms),
+        ("p99 ms", sample.figures.end_to_end_p99_ms),
+        ("ack p99 ms", sample.figures.ack_p99_ms),
+        ("MB written", written_mb),
+        ("written/sent", written_mb / sample.figures.sent_mb),
+        ("broker cores", sample.broker_cores),
+        ("JIT or system thread cores", sample.watched_cores),
+        ("client cores", sample.client_cores),
+        ("other cores", sample.other_cores),
+    ]
+}
+
+/// The number of slow disks that Odeon's health names. Kafka does not look for them.
+fn slow_disks(service: &Service<'_>, cluster: &Cluster) -> Result<usize> {
+    if cluster.system == System::Kafka {
+        return Ok(0);
+    }
+    let mut health = Command::new(service.odeon);
+    health.args(["cluster", "health", "--json", "--bootstrap", &cluster.nodes.addresses]);
+    // The command also fails for a cluster that is only degraded.
+    let output = health.output()?;
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+    let problems = report["problems"].as_array().ok_or(format!("{health:?} printed {report}"))?;
+    Ok(problems.iter().filter(|problem| problem.to_string().contains("has a slow disk")).count())
+}
