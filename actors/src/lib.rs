@@ -27,8 +27,8 @@ pub mod share_partition;
 pub mod tiering;
 
 pub use odeon_actors_controller::{
-    balancer_mode, balancer_moves, client_metrics, controller, goals, internal_topics, limits,
-    producer_ids, quota, restrictions, schemas_topic, settings, shell,
+    balancer_mode, balancer_moves, client_metrics, controller, goals, impaired_disks,
+    internal_topics, limits, producer_ids, quota, restrictions, schemas_topic, settings, shell,
 };
 pub use odeon_actors_group::{group, transaction};
 pub use odeon_actors_partition::{cleaner, mover, partition, storage};

@@ -33,6 +33,8 @@ tests:
         values: 0+0x120 1+0x9
       - series: 'odeon_log_dir_offline{job="odeon", instance="a", dir="/d"}'
         values: 1+0x130
+      - series: 'odeon_log_dir_impaired{job="odeon", instance="a", dir="/d"}'
+        values: 1+0x130
       - series: 'odeon_log_dir_free_bytes{job="odeon", instance="a", dir="/d"}'
         values: 1400-10x130
       - series: 'odeon_log_dir_capacity_bytes{job="odeon", instance="a", dir="/d"}'
@@ -108,6 +110,7 @@ tests:
           - {labels: '{alertname="OdeonQuorumReplicaLagging"}', value: 1}
           - {labels: '{alertname="OdeonUncleanLeaderElection"}', value: 1}
           - {labels: '{alertname="OdeonLogDirOffline"}', value: 1}
+          - {labels: '{alertname="OdeonLogDirImpaired"}', value: 1}
           - {labels: '{alertname="OdeonDiskAlmostFull"}', value: 1}
           - {labels: '{alertname="OdeonDiskFillingUp"}', value: 1}
           - {labels: '{alertname="OdeonDataLoss"}', value: 1}
@@ -162,6 +165,8 @@ tests:
       - series: 'odeon_unclean_leader_elections_total{job="odeon", instance="a"}'
         values: 1+0x130
       - series: 'odeon_log_dir_offline{job="odeon", instance="a", dir="/d"}'
+        values: 0+0x130
+      - series: 'odeon_log_dir_impaired{job="odeon", instance="a", dir="/d"}'
         values: 0+0x130
       - series: 'odeon_log_dir_free_bytes{job="odeon", instance="a", dir="/d"}'
         values: 2000+0x130

@@ -5,6 +5,7 @@ pub mod balancer_moves;
 pub mod client_metrics;
 pub mod controller;
 pub mod goals;
+pub mod impaired_disks;
 pub mod internal_topics;
 pub mod limits;
 pub mod pattern;

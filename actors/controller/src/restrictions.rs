@@ -105,7 +105,7 @@ impl Restrictions {
         Self {
             excluded_by_file: entries(in_file).filter_map(|entry| entry.parse().ok()).collect(),
             decommissioned: listed_nodes(image, statics, DECOMMISSIONED_NODES),
-            drained: listed_nodes(image, statics, BalancerStatus::EXCLUDED_NODES),
+            drained: drained(image, statics),
             failing_to_copy: select(&|one| one.cannot_append || one.unreachable_leaders > most / 2),
             without_store: select(&|one| one.lacks_store),
             tiered_topics: BTreeSet::new(),
@@ -161,6 +161,11 @@ pub(crate) fn without_store(
     }
     let replicas = partition.replicas.iter().copied();
     replicas.filter(|id| Condition::of(image, *id).lacks_store).collect()
+}
+
+/// The brokers in `odeon.balancer.excluded.nodes`.
+pub fn drained(image: &MetadataImage, statics: &ConfigMap) -> BTreeSet<NodeId> {
+    listed_nodes(image, statics, BalancerStatus::EXCLUDED_NODES)
 }
 
 /// The nodes in a cluster-wide setting that is a list.

@@ -12,3 +12,4 @@ pub(crate) mod quarantine;
 pub(crate) mod stalls;
 pub(crate) mod tail;
 pub(crate) mod topic_id;
+pub(crate) mod write_path;

@@ -25,6 +25,8 @@ use super::session::Session;
 use super::{directories, handover, log_reports, suspension, transfer};
 use crate::controller::{ControllerHandle, Refusal};
 use crate::coordinators::Coordinators;
+use crate::impaired_disks;
+use crate::impaired_disks::probes::DiskReport;
 use crate::partition::replication::fetcher::{self, Fetchers};
 use crate::partition::replication::server::ReplicaServer;
 use crate::partition::{IsrChanger, RoutingTable, Summaries};
@@ -131,6 +133,8 @@ pub struct BrokerArguments {
     pub clock: SharedClock,
     /// The directories whose disk does not complete writes.
     pub hung_dirs: watch::Receiver<BTreeSet<PathBuf>>,
+    /// The results of the probes of each log directory.
+    pub disk_reports: watch::Receiver<BTreeMap<Uuid, DiskReport>>,
 }
 
 /// The actor's messages, which it sends to itself.
@@ -165,6 +169,7 @@ pub struct BrokerState {
     _directories: TaskGuard<()>,
     _log_reports: TaskGuard<()>,
     _loss_reports: TaskGuard<()>,
+    _impaired_disks: TaskGuard<()>,
     _session_expiry: TaskGuard<()>,
 }
 
@@ -209,6 +214,7 @@ impl Actor for BrokerActor {
         let log_reports = TaskGuard::spawn(log_reports::run(arguments.clone(), acted_on.watch()));
         Ok(BrokerState {
             _loss_reports: TaskGuard::spawn(handover::share(arguments.clone())),
+            _impaired_disks: TaskGuard::spawn(transfer::leave_impaired_disks(arguments.clone())),
             summaries: Summaries::new(arguments.clock.clone()),
             arguments,
             acted_on,
@@ -292,8 +298,10 @@ impl BrokerState {
                 before.is_some_and(|before| before.is_active() && before.epoch == broker.epoch);
             broker.is_active() && !is_known
         };
-        if image.brokers().any(|broker| joins(broker)) {
-            // Its replicas may join their ISRs now.
+        if image.brokers().any(|broker| joins(broker))
+            || impaired_disks::have_changed(&acted_on, &image)
+        {
+            // Further replicas may join their ISRs now.
             let led = self.arguments.routing.all();
             led.iter().for_each(|route| route.leader.check_isr());
         }

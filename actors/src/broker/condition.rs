@@ -1,13 +1,15 @@
-//! Determines the [`Condition`] that a broker reports in its heartbeats.
+//! Determines the [`Condition`] and the [`DiskReports`] that a broker reports in its heartbeats.
 
 use std::time::Duration;
 
 use odeon_kernel::StallKind;
 
 use super::actor::BrokerArguments;
+use crate::impaired_disks::probes::DiskReports;
 use crate::partition::follower::APPENDING;
 use crate::partition::replication::fetcher::FETCHING;
 use crate::restrictions::Condition;
+use crate::settings::broker_setting;
 
 /// How long failed fetches are reported by a broker that has not been an in-sync follower since.
 const REMEMBERED: Duration = Duration::from_secs(600);
@@ -56,6 +58,14 @@ impl ConditionMonitor {
         }
         self.unreachable_leaders
     }
+}
+
+pub(super) fn disk_reports(broker: &BrokerArguments) -> Option<DiskReports> {
+    let image = broker.image.get();
+    let min_insync =
+        broker_setting(&image, broker.node_id, &broker.properties, "min.insync.replicas")?;
+    let directories = broker.disk_reports.borrow().values().copied().collect();
+    Some(DiskReports { min_insync: min_insync.parse().ok()?, directories })
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use odeon_log::LogManager;
 use odeon_model::{BrokerEpoch, ErrorCode, Uuid};
 
 use super::actor::{BrokerArguments, BrokerStatus};
-use super::condition::ConditionMonitor;
+use super::condition::{ConditionMonitor, disk_reports};
 use super::directories::report_losses;
 use super::transfer;
 use crate::controller::{
@@ -149,6 +149,7 @@ impl Session {
             want_fence: disk_hung,
             disk_hung,
             condition: self.condition.observe(arguments),
+            disks: disk_reports(arguments),
             want_shutdown: stopping,
             offline_log_dirs: offline_dirs(&arguments.logs),
         };

@@ -1,4 +1,4 @@
-//! Drives the hand-over before a preferred election or a clean stop, so that it loses no `acks=1` record.
+//! Drives the hand-over for a preferred election, a clean stop or an impaired disk, so that no `acks=1` record is lost.
 //!
 //! The current leader makes further writes wait for the ISR, and replies once the ISR has the earlier ones.
 //! If the election fails, the hold ends. If its outcome is unknown, the hold expires.
@@ -14,8 +14,10 @@ use odeon_model::{ErrorCode, LeaderEpoch, NodeId, PartitionId, TopicId};
 
 use crate::controller::{ControllerHandle, Election, ElectionResult, Refusal};
 
+mod impaired;
 mod leaders;
 
+pub(super) use impaired::leave_impaired_disks;
 pub(super) use leaders::{prepare_stop, serve};
 
 /// A mesh service that takes leaderships, and returns the keys of those whose ISR is behind. The others hold writes.

@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "The log directory {{ $labels.dir }} of {{ $labels.instance }} has failed."
           runbook: docs/alerts.md#odeonlogdiroffline
+      - alert: OdeonLogDirImpaired
+        expr: odeon_log_dir_impaired == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The log directory {{ $labels.dir }} of {{ $labels.instance }} is slow or full."
+          runbook: docs/alerts.md#odeonlogdirimpaired
       - alert: OdeonDiskAlmostFull
         expr: odeon_log_dir_free_bytes / odeon_log_dir_capacity_bytes < 0.05
         for: 2m

@@ -394,6 +394,7 @@ impl ControllerState {
         if !fenced.is_empty() {
             tracing::warn!(brokers = ?fenced, "fenced brokers that sent no heartbeat within broker.session.timeout.ms");
         }
+        active.decisions.review_disks(&mut draft, now);
         Decisions::unregister_former_voters(&mut draft, || Voters(&self.arguments).all());
         let now_ms = self.arguments.clock.now_ms();
         active.decisions.remove_expired_tokens(&mut draft, now, now_ms);

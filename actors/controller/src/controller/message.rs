@@ -10,6 +10,7 @@ use odeon_model::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::impaired_disks::probes::DiskReports;
 pub use crate::refusal::Refusal;
 use crate::restrictions::Condition;
 
@@ -222,6 +223,9 @@ pub struct BrokerHeartbeat {
     /// What the broker cannot do.
     #[serde(default)]
     pub condition: Condition,
+    /// The state of its disks. Releases up to 0.1.3 report none.
+    #[serde(default)]
+    pub disks: Option<DiskReports>,
     /// Whether the broker requests a controlled shutdown.
     pub want_shutdown: bool,
     /// The ids of the broker's failed log directories.
@@ -255,8 +259,8 @@ pub struct PartitionAlteration {
     /// Replicas that lost records and are no longer eligible to lead. This may include the leader.
     #[serde(default)]
     pub lost: Vec<NodeId>,
-    /// Whether the leader gives up this leader epoch. If it is in the new ISR, it leads in a new epoch; otherwise a
-    /// member of the new ISR takes over.
+    /// Whether the leader gives up this leader epoch. If it is in the new ISR, it leads in a new epoch unless its
+    /// disk is impaired; otherwise a member of the new ISR takes over.
     #[serde(default)]
     pub resigns: bool,
     /// Whether a reassignment must not complete yet, because the replicas that stay lack records. A controller of

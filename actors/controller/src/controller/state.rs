@@ -19,6 +19,7 @@
 //! | `goals` | operators' goals, and the rates of moves |
 //! | `old_throttles` | the throttle settings that commands left before the cluster had goals |
 //! | `elections` | ElectLeaders, preferred leaders, and the elections when brokers join, leave or have a hanging disk |
+//! | `isolation` | which disks are slow or full, and which of their followers leave the ISRs |
 //! | `isr_changes` | AlterPartition |
 //! | `log_reports` | when the logs of a partition without a leader are compared |
 //! | `comparison` | which of those logs leads |
@@ -57,6 +58,7 @@ mod credentials;
 mod elections;
 mod features;
 mod goals;
+mod isolation;
 mod isr_changes;
 mod limits;
 mod log_reports;
@@ -253,6 +255,8 @@ pub(super) struct Decisions {
     settings: ControllerSettings,
     sessions: Sessions,
     log_reports: log_reports::LogReports,
+    disks: isolation::Disks,
+    drained: elections::DrainedCache,
     /// When expired delegation tokens are removed next.
     next_token_check: Duration,
     rng: Rng,
@@ -275,6 +279,8 @@ impl Decisions {
             settings,
             sessions,
             log_reports: Default::default(),
+            disks: Default::default(),
+            drained: Default::default(),
             next_token_check: now.monotonic,
             rng,
         }

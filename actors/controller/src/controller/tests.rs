@@ -21,6 +21,7 @@ mod eligible;
 mod features;
 mod formats;
 mod goals;
+mod impaired_disks;
 mod invariants;
 mod limits;
 mod link;
@@ -98,6 +99,7 @@ impl Cluster {
             offline_log_dirs: Vec::new(),
             disk_hung: false,
             condition: Default::default(),
+            disks: None,
         }
     }
 

@@ -19,6 +19,8 @@ mod java_lock;
 mod linux;
 #[cfg(target_os = "linux")]
 mod pin;
+#[cfg(target_os = "linux")]
+mod removal;
 
 static SYNC_DURATIONS: Histogram = Histogram::new();
 
@@ -83,6 +85,10 @@ impl Disk for RealDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        if uses_linux_calls() {
+            return removal::remove_file(path);
+        }
         fs::remove_file(path)
     }
 

@@ -86,6 +86,8 @@ pub enum Bug {
     ForgottenPromotion,
     /// A mirror appends records without waiting for the schemas that they refer to.
     RecordsBeforeSchemas,
+    /// A sync that bypasses the journal acknowledges appends without syncing their segment.
+    UnsyncedSegment,
 }
 
 thread_local! {

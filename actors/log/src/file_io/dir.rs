@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use odeon_kernel::disk::{SharedDisk, SpaceReserve};
 use odeon_kernel::locks::lock;
@@ -17,9 +18,12 @@ use crate::file_io::disk_headroom::{self, Headroom};
 use crate::file_io::journal::Journal;
 use crate::file_io::stalls::Stalls;
 use crate::file_io::tail::{MAX_TAILS, Tails};
+use crate::file_io::write_path::WritePath;
 
-/// The maximum number of concurrent syncs. More would only queue in the file system's journal.
-const CONCURRENT_SYNCS: usize = 4;
+/// The maximum number of concurrent syncs on a disk with spare capacity, where more would only cost CPU time.
+const CONCURRENT_SYNCS: u64 = 4;
+/// The same limit on a saturated disk. Concurrent syncs share the file system's commit and the device's flush.
+const CONCURRENT_DIRECT_SYNCS: u64 = 64;
 /// The maximum number of threads that a stalled disk can block in writes.
 const CONCURRENT_WRITES: u64 = 4;
 /// A disk is almost full, as in the health report, if less than its size divided by this is free.
@@ -56,6 +60,9 @@ pub struct DirState {
     pub(crate) reserve: Arc<SpaceReserve>,
     /// A write failed for lack of space since the free space was last refreshed.
     pub(crate) ran_out: AtomicBool,
+    has_rejected_copy: AtomicBool,
+    pub(crate) appended_bytes: AtomicU64,
+    pub(crate) cold_read_bytes: AtomicU64,
     /// When the cluster was last recovered, in milliseconds since 1970; `i64::MIN` if never.
     pub(crate) recovered_ms: AtomicI64,
     disk: SharedDisk,
@@ -66,6 +73,9 @@ pub struct DirState {
     write: ByteBudget,
     log_start: ByteBudget,
     stalls: Stalls,
+    write_path: Mutex<WritePath>,
+    /// The decision of `write_path`, for appends to read without its lock.
+    is_direct: AtomicBool,
     sealed: Signal,
     damage_found: Signal,
     pub(crate) checkpoints: Checkpoints,
@@ -95,15 +105,20 @@ impl DirState {
             internal_headroom: Headroom::for_internal_topics(),
             reserve,
             ran_out: AtomicBool::new(false),
+            has_rejected_copy: AtomicBool::new(false),
+            appended_bytes: AtomicU64::new(0),
+            cold_read_bytes: AtomicU64::new(0),
             recovered_ms: AtomicI64::new(i64::MIN),
             disk,
             logs: AtomicIsize::new(0),
-            prompt: ByteBudget::new(CONCURRENT_SYNCS as u64),
+            prompt: ByteBudget::new(CONCURRENT_DIRECT_SYNCS),
             behind: ByteBudget::new(1),
             maintenance: ByteBudget::new(1),
             write: ByteBudget::new(CONCURRENT_WRITES),
             log_start: ByteBudget::new(1),
             stalls: Stalls::default(),
+            write_path: Mutex::default(),
+            is_direct: AtomicBool::new(false),
             sealed: Signal::new(),
             damage_found: Signal::new(),
             swaps_are_over: Mutex::new(false),
@@ -132,6 +147,31 @@ impl DirState {
             Lane::Write => &self.write,
             Lane::LogStart => &self.log_start,
         }
+    }
+
+    /// Returns the number of a lane's [permits](DirState::slots) that a sync takes.
+    pub fn sync_permits(&self, lane: Lane) -> u64 {
+        match lane == Lane::Prompt && !self.bypasses_journal() {
+            true => CONCURRENT_DIRECT_SYNCS / CONCURRENT_SYNCS,
+            false => 1,
+        }
+    }
+
+    /// Returns whether the disk is saturated, so that all but the smallest appends are written only to their segments.
+    pub fn bypasses_journal(&self) -> bool {
+        self.is_direct.load(Ordering::Relaxed)
+    }
+
+    /// Returns how often [`DirState::bypasses_journal`] has changed.
+    pub fn write_path_switches(&self) -> u64 {
+        lock(&self.write_path).switches()
+    }
+
+    /// Records a sync that wrote `bytes`. Times are monotonic.
+    pub(crate) fn note_sync(&self, began: Duration, ended: Duration, bytes: u64) {
+        let mut path = lock(&self.write_path);
+        path.note(began, ended, bytes);
+        self.is_direct.store(path.is_direct(), Ordering::Relaxed);
     }
 
     /// Returns the tracker of the directory's slow writes.
@@ -176,6 +216,26 @@ impl DirState {
             self.check_io(&error);
         }
         !self.is_offline() && !self.tails.is_empty()
+    }
+
+    /// Returns the total size of the batches that this process has appended to the directory's logs.
+    pub fn appended_bytes(&self) -> u64 {
+        self.appended_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the total size of the reads that could not be served from the page cache without blocking.
+    pub fn cold_read_bytes(&self) -> u64 {
+        self.cold_read_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Notes that a follower's append has failed for lack of space.
+    pub fn note_rejected_copy(&self) {
+        self.has_rejected_copy.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether [`DirState::note_rejected_copy`] was called since the previous call of this method.
+    pub fn take_rejected_copy(&self) -> bool {
+        self.has_rejected_copy.swap(false, Ordering::Relaxed)
     }
 
     /// Returns the number of logs in the directory.

@@ -14,15 +14,13 @@ use odeon_model::Offset;
 use crate::config::{LogConfig, SyncMode};
 use crate::error::Result;
 use crate::file_io::journal::JournalCommit;
+use crate::file_io::write_path::entry_bytes_max;
 use crate::format::journal::Entry;
 use crate::partition::log::Log;
 use crate::partition::segment::Segment;
 use crate::partition::shared::{Core, Shared, Unsynced};
 use crate::partition::sync::{SyncDone, sync_all};
 use crate::partition::writer::LogWriter;
-
-/// A sync of more bytes bypasses the journal, because writing them twice would take longer than another fsync.
-const ENTRY_BYTES_MAX: usize = 128 << 10;
 
 /// A copy of consecutive appends to one segment that no sync has taken yet.
 #[derive(Debug)]
@@ -56,9 +54,10 @@ impl Shared {
         slices: &[IoSlice<'_>],
     ) {
         let earlier = core.append_copy.take();
+        let dir = &read(&self.home).dir;
         if config.sync != SyncMode::Durable
-            || core.unsynced.size_bytes > ENTRY_BYTES_MAX as u64
-            || !read(&self.home).dir.journal.is_in_use()
+            || core.unsynced.size_bytes > entry_bytes_max(dir.bypasses_journal())
+            || !dir.journal.is_in_use()
         {
             return;
         }
@@ -163,7 +162,7 @@ impl LogWriter {
         let on_commit = move |is_durable| on_done(SyncDone::of_journal(ticket, target, is_durable));
         // Under the log's lock, so that a later fence covers the entry.
         Ok(match dir.journal.submit(entry, Box::new(on_commit)) {
-            true => Journaled::Commit(JournalCommit::new(dir)),
+            true => Journaled::Commit(JournalCommit::new(dir, shared.clock.clone())),
             false => Journaled::Queued,
         })
     }

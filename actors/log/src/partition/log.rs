@@ -163,6 +163,7 @@ impl Log {
             core: Mutex::new(core),
             fsync: Mutex::default(),
             clock,
+            dirty_bytes: 0.into(),
             jitter_seed: seed,
             damaged_from: AtomicI64::new(recovered.damage.unwrap_or(i64::MAX)),
             losses: recovered.losses,

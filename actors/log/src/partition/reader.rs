@@ -119,7 +119,9 @@ impl LogReader {
         Buffer::provide(max_bytes);
         let reader = self.clone();
         let cold = move || reader.read(offset, max_bytes, upper_bound, min_one_batch);
-        blocking.run(cold).await
+        let read = blocking.run(cold).await?;
+        self.shared.dir().cold_read_bytes.fetch_add(read.records.len() as u64, Ordering::Relaxed);
+        Ok(read)
     }
 
     pub(super) fn read_from(&self, wanted: ReadRequest, from: Source) -> Result<Option<LogRead>> {

@@ -202,6 +202,8 @@ pub(crate) struct Shared {
     /// Held during a sync. Linux reports a failure to only one of two concurrent fsyncs of an open file, so the
     /// other would succeed. Never lock `core` while holding it.
     pub(crate) fsync: Mutex<()>,
+    /// The size of the appends since the last sync of the segments, including those that are in the journal.
+    pub(crate) dirty_bytes: AtomicU64,
     pub(crate) clock: SharedClock,
     /// Spreads the rolling of segments over time.
     pub(crate) jitter_seed: u64,

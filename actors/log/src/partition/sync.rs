@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use odeon_kernel::locks::lock;
+use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::Offset;
 
 use crate::error::{At, Result};
@@ -106,7 +107,9 @@ pub(crate) fn sync_all(shared: &Shared, dir: &DirState, work: &Unsynced) -> Resu
     shared.check_usable()?;
     // A full disk here is no failed fsync.
     shared.write_deferred()?;
+    let (began, bytes) = (shared.clock.monotonic(), shared.dirty_bytes.swap(0, Ordering::Relaxed));
     let result = sync_files(shared, work);
+    dir.note_sync(began, shared.clock.monotonic(), bytes);
     if let Err(error) = &result
         && !error.is_out_of_descriptors()
     {
@@ -129,6 +132,8 @@ fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
             let (file, path) = (segment.log.get()?, segment.log.path());
             if work.is_paced {
                 file.write_back().at("syncing", &path)?;
+            } else if is_planted(Bug::UnsyncedSegment) {
+                return Ok(());
             }
             file.sync_data().at("syncing", &path)
         };

@@ -195,6 +195,8 @@ impl LogWriter {
         core.unsynced.add(&active);
         core.unsynced.size_bytes += bytes;
         core.growth.add(bytes);
+        dir.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+        shared.dirty_bytes.fetch_add(bytes, Ordering::Relaxed);
         if !is_deferred && let Err(error) = file.write_all_at(&slices, start) {
             // Remove the partial write. A shorter next write would leave the rest of it after the log end.
             if let Err(worse) = file.set_len(start) {

@@ -3,6 +3,7 @@
 mod fixture;
 mod model;
 mod power;
+mod switching;
 mod tails;
 
 use std::sync::mpsc::channel;
@@ -25,6 +26,17 @@ pub(super) fn open_dirs(
     journal_bytes: u64,
     seed: u64,
 ) -> Result<(LogManager, LoadSummary)> {
+    // The clock stands still, so whether appends are deferred does not depend on the machine's speed.
+    open_with_clock(disk, dirs, journal_bytes, seed, SimClock::new(clock().now_ms()))
+}
+
+fn open_with_clock(
+    disk: &SimDisk,
+    dirs: &[&str],
+    journal_bytes: u64,
+    seed: u64,
+    clock: SimClock,
+) -> Result<(LogManager, LoadSummary)> {
     let config = ManagerConfig {
         dirs: dirs.iter().map(PathBuf::from).collect(),
         node_id: 1,
@@ -36,9 +48,7 @@ pub(super) fn open_dirs(
         journal_bytes,
     };
     let rng = Arc::new(Rng::from_seed(seed));
-    // It stands still, so whether appends are deferred does not depend on the machine's speed.
-    let clock = Arc::new(SimClock::new(clock().now_ms()));
-    let manager = LogManager::open(config, Arc::new(disk.clone()), clock, rng)?;
+    let manager = LogManager::open(config, Arc::new(disk.clone()), Arc::new(clock), rng)?;
     let summary = manager.load_all()?;
     Ok((manager, summary))
 }
@@ -86,8 +96,12 @@ struct Node {
 
 impl Node {
     fn new(partitions: i32, journal_bytes: u64) -> Self {
+        Self::with_clock(partitions, journal_bytes, SimClock::new(clock().now_ms()))
+    }
+
+    fn with_clock(partitions: i32, journal_bytes: u64, time: SimClock) -> Self {
         let disk = SimDisk::new(clock());
-        let (manager, _) = open_dirs(&disk, &[DIR], journal_bytes, 1).unwrap();
+        let (manager, _) = open_with_clock(&disk, &[DIR], journal_bytes, 1, time).unwrap();
         let create = |index| manager.create(&name(index), TOPIC_ID, LogConfig::default()).unwrap();
         let writers = (0..partitions).map(|index| create(index).take_lease(lease(1)).unwrap());
         let writers = writers.collect();

@@ -106,19 +106,28 @@ impl IsrChanger {
     /// Requests the completion of a reassignment that waits only for a leader which cannot start on this node.
     pub fn hand_off(&self, topic_id: TopicId, index: i32, partition: &PartitionImage) {
         if partition.replica_changes().can_complete(partition.replicas.len(), &partition.isr) {
-            let alteration = PartitionAlteration {
-                topic_id,
-                partition: index,
-                leader_epoch: partition.leader_epoch,
-                partition_epoch: partition.partition_epoch,
-                new_isr: partition.isr.iter().map(|id| (*id, -1)).collect(),
-                lost: Vec::new(),
-                resigns: false,
-                defers_completion: false,
-                recovering: false,
-            };
-            self.alter(alteration, drop);
+            self.alter(unchanged(topic_id, index, partition), drop);
         }
+    }
+
+    /// Ends the epoch of a leader on an impaired disk, and keeps the ISR. The controller chooses the next leader.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NewLeaderElected`] if the request was applied.
+    pub async fn resign(
+        &self,
+        topic_id: TopicId,
+        index: i32,
+        partition: &PartitionImage,
+    ) -> Result<AlteredPartition, ErrorCode> {
+        let (reply, outcome) = tokio::sync::oneshot::channel();
+        let alteration = PartitionAlteration {
+            resigns: true,
+            defers_completion: true,
+            ..unchanged(topic_id, index, partition)
+        };
+        self.alter(alteration, move |altered| drop(reply.send(altered)));
+        outcome.await.unwrap_or(Err(ErrorCode::RequestTimedOut))
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -165,5 +174,20 @@ impl IsrChanger {
             );
             inner.clock.sleep(RETRY).await;
         }
+    }
+}
+
+/// A request for the ISR that a partition has.
+fn unchanged(topic_id: TopicId, index: i32, partition: &PartitionImage) -> PartitionAlteration {
+    PartitionAlteration {
+        topic_id,
+        partition: index,
+        leader_epoch: partition.leader_epoch,
+        partition_epoch: partition.partition_epoch,
+        new_isr: partition.isr.iter().map(|id| (*id, -1)).collect(),
+        lost: Vec::new(),
+        resigns: false,
+        defers_completion: false,
+        recovering: false,
     }
 }

@@ -117,13 +117,14 @@ where
             return Ok(true);
         }
     }
-    let slots = writer.log().directory().slots(lane).clone();
-    if let Some(slot) = slots.try_acquire(1) {
+    let dir = writer.log().directory();
+    let (slots, permits) = (dir.slots(lane).clone(), dir.sync_permits(lane));
+    if let Some(slot) = slots.try_acquire(permits) {
         return run(writer, slot, blocking, clock, to);
     }
     let to = to.clone();
     spawn(async move {
-        let slot = slots.acquire(1).await;
+        let slot = slots.acquire(permits).await;
         // If the actor has stopped, dropping the message releases the slot.
         let _ = to.cast(IoEvent::Permitted(slot).into());
     });

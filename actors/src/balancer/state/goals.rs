@@ -14,6 +14,7 @@ use crate::balancer::cluster::Obstacle;
 use crate::balancer::plan::{explain, explain_shortage, list};
 use crate::balancer_moves::{Key, Step};
 use crate::goals;
+use crate::impaired_disks::substitute;
 use crate::placement::{
     self, DECOMMISSION_MAX_PERCENT, Level, Nodes, Placement, REBALANCE_MAX_PERCENT, Shortage,
 };
@@ -307,11 +308,15 @@ impl Round<'_> {
     /// Whether the preferred replica should take over the leadership.
     fn can_elect(&self, index: usize) -> bool {
         let image = self.cluster.partitions[index].image;
+        let (topic, drained) =
+            (&self.cluster.placements[index].topic, &self.inputs.restrictions.drained);
         image.replicas.first().is_some_and(|id| {
             image.has_leader()
                 && *id != image.leader
                 && image.isr.contains(id)
                 && self.is_usable(index, *id)
+                && (drained.contains(&image.leader)
+                    || substitute(&self.inputs.image, topic, image, *id, drained).is_none())
         })
     }
 

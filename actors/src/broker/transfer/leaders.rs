@@ -21,7 +21,7 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(2);
 const STOP_CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
-struct Leaders {
+pub(super) struct Leaders {
     node_id: NodeId,
     /// The mesh outlives the node, and must not keep its logs open.
     routing: Weak<RoutingTable>,
@@ -73,7 +73,7 @@ pub(in crate::broker) async fn prepare_stop(arguments: &BrokerArguments) {
 }
 
 impl Leaders {
-    fn new(arguments: &BrokerArguments) -> Self {
+    pub(super) fn new(arguments: &BrokerArguments) -> Self {
         Self {
             node_id: arguments.node_id,
             routing: Arc::downgrade(&arguments.routing),
@@ -111,7 +111,7 @@ impl Leaders {
 
     /// Holds a partition's writes in the given epoch or a later one. Returns its leader if the ISR is still behind
     /// after `limit`. A leader that cannot start acknowledges nothing, and may be replaced.
-    async fn hold(
+    pub(super) async fn hold(
         &self,
         routing: &RoutingTable,
         one: Leadership,

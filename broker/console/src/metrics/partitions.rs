@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use odeon_actors::impaired_disks;
 use odeon_actors::node::NodeHandle;
 use odeon_actors::partition::losses;
 use odeon_actors::partition::traffic::TrafficCounts;
@@ -208,7 +209,14 @@ fn logs(out: &mut Exposition, node: &NodeHandle) -> HashMap<TopicId, u64> {
         let space = node.logs.space_bytes(dir);
         let size_bytes = by_dir.get(&dir.id()).copied().unwrap_or(0);
         let (free, capacity) = space.unzip();
-        let values = [Some(size_bytes), free, capacity, Some(dir.is_offline().into())];
+        let impairment = impaired_disks::of_directory(&node.image.get(), node.node_id, dir.id());
+        let values = [
+            Some(size_bytes),
+            free,
+            capacity,
+            Some(dir.is_offline().into()),
+            Some(impairment.is_some().into()),
+        ];
         (dir.path().display().to_string(), values)
     });
     let dirs: Vec<_> = dirs.collect();
@@ -220,6 +228,7 @@ fn logs(out: &mut Exposition, node: &NodeHandle) -> HashMap<TopicId, u64> {
             "odeon_log_dir_offline",
             "1 if a log directory has failed and its replicas are not served.",
         ),
+        ("odeon_log_dir_impaired", "1 if a log directory is isolated because it is slow or full."),
     ];
     for (column, (name, help)) in families.into_iter().enumerate() {
         let dirs = dirs.iter();
@@ -227,6 +236,19 @@ fn logs(out: &mut Exposition, node: &NodeHandle) -> HashMap<TopicId, u64> {
             dirs.filter_map(|(path, values)| Some(([path.as_str()], values[column]? as f64)));
         out.gauges(name, help, ["dir"], series);
     }
+    let labelled = || dirs.iter().map(|(path, _)| [path.as_str()]).zip(node.logs.directories());
+    out.gauges(
+        "odeon_log_journal_bypassed",
+        "1 while a log directory's disk is saturated, so that large appends are written only to their segments.",
+        ["dir"],
+        labelled().map(|(label, dir)| (label, f64::from(dir.bypasses_journal()))),
+    );
+    out.counters(
+        "odeon_log_write_path_switches_total",
+        "Switches of a log directory between its journal and direct syncs of segments.",
+        ["dir"],
+        labelled().map(|(label, dir)| (label, dir.write_path_switches() as f64)),
+    );
     out.gauge(
         "odeon_log_corrupt_replicas",
         "Replicas on this node with corruption that has not been repaired.",

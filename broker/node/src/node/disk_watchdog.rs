@@ -1,4 +1,4 @@
-//! Detects directories whose disk no longer completes writes, by writing and syncing a small file in each.
+//! Detects disks that hang and measures the others, by writing and syncing a small file in each directory.
 //!
 //! The broker's heartbeats report the result. The watchdog itself makes the active controller resign.
 //!
@@ -7,29 +7,39 @@
 //! - A directory has at most one probe in flight, so a hang costs one thread.
 //! - A directory counts as hung from a probe that times out until one completes in time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use odeon_actors::impaired_disks::probes::{DiskReport, Probe, Probes};
 use odeon_actors::node::NodeHandle;
 use odeon_kernel::clock::timeout;
 use odeon_kernel::disk::OpenMode;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::{SharedDisk, TaskGuard, watch};
+use odeon_kernel::{Blocking, SharedDisk, TaskGuard, watch};
+use odeon_log::DirState;
+use odeon_model::Uuid;
 
 /// The file that a probe writes. It holds no data.
 const PROBE_FILE: &str = ".io-probe";
 const PROBES_PER_TIMEOUT: u32 = 5;
+/// The longest time between two probes of a log directory.
+const INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The directories that count as hung.
 pub(super) type HungDirs = watch::Sender<BTreeSet<PathBuf>>;
+/// The results for each log directory.
+pub(super) type ProbedDirs = watch::Sender<BTreeMap<Uuid, DiskReport>>;
 
 /// Starts a task on `system` for each log directory and for the metadata directory.
 pub(super) fn start(
     node: &NodeHandle,
     disk: &SharedDisk,
     hung: &HungDirs,
+    probed: &ProbedDirs,
     system: &tokio::runtime::Handle,
 ) -> Vec<TaskGuard<()>> {
     let limit = odeon_actors::settings::io_timeout(&node.properties);
@@ -39,8 +49,16 @@ pub(super) fn start(
     let dirs = node.config.log_dirs.iter().chain([&node.config.metadata_log_dir]);
     let dirs: BTreeSet<_> = dirs.map(PathBuf::from).collect();
     let _entered = system.enter();
-    let spawn =
-        |dir| TaskGuard::spawn(monitor(node.clone(), disk.clone(), hung.clone(), dir, limit));
+    let spawn = |dir| {
+        TaskGuard::spawn(monitor(
+            node.clone(),
+            disk.clone(),
+            hung.clone(),
+            probed.clone(),
+            dir,
+            limit,
+        ))
+    };
     dirs.into_iter().map(spawn).collect()
 }
 
@@ -48,6 +66,7 @@ async fn monitor(
     node: NodeHandle,
     disk: SharedDisk,
     hung: HungDirs,
+    probed: ProbedDirs,
     dir: PathBuf,
     limit: Duration,
 ) {
@@ -55,13 +74,26 @@ async fn monitor(
     let is_offline = || node.logs.directories().any(|one| one.path() == dir && one.is_offline());
     let holds_metadata = dir == Path::new(&node.config.metadata_log_dir);
     let is_in_use = || holds_metadata || !is_offline();
+    let log_dir = node.logs.directories().find(|one| one.path() == dir).cloned();
+    let mut meter = log_dir.map(|dir| Meter {
+        dir,
+        probed,
+        probes: Probes::default(),
+        bytes: 0,
+        at: node.clock.monotonic(),
+    });
     while is_in_use() {
-        node.clock.sleep(limit / PROBES_PER_TIMEOUT).await;
-        let (disk, file) = (disk.clone(), dir.join(PROBE_FILE));
+        let interval = meter.as_ref().map_or(Duration::MAX, Meter::interval);
+        node.clock.sleep(interval.min(limit / PROBES_PER_TIMEOUT)).await;
         // A probe that fails has not hung. The logs handle full and failed disks when their own writes fail.
-        let mut probe = Box::pin(node.blocking.run(move || drop(probe(&disk, &file))));
+        let mut probe = Box::pin(time_probe(&node, disk.clone(), dir.join(PROBE_FILE)));
         let mut is_late = false;
-        while timeout(&*node.clock, limit, &mut probe).await.is_err() && is_in_use() {
+        let time = loop {
+            match timeout(&*node.clock, limit, &mut probe).await {
+                Ok(time) => break time.ok().filter(|_| !is_late),
+                Err(_) if !is_in_use() => break None,
+                Err(_) => {}
+            }
             is_late = true;
             if hung.send_if_modified(|hung| hung.insert(dir.clone())) {
                 tracing::error!(
@@ -74,12 +106,61 @@ async fn monitor(
                 // The Raft engine may itself be waiting for the disk.
                 let _ = timeout(&*node.clock, limit, node.quorum.resign()).await;
             }
+        };
+        if let Some(meter) = &mut meter {
+            meter.record(time, node.clock.monotonic());
         }
         if !is_late && hung.send_if_modified(|hung| hung.remove(&dir)) {
             tracing::info!(dir = %dir.display(), "directory completes writes again");
         }
     }
     hung.send_if_modified(|hung| hung.remove(&dir));
+}
+
+/// Combines the probes of a log directory with its load, and publishes their summary.
+struct Meter {
+    dir: Arc<DirState>,
+    probed: ProbedDirs,
+    probes: Probes,
+    /// The directory's total of appended and read bytes at the time `at`.
+    bytes: u64,
+    at: Duration,
+}
+
+impl Meter {
+    fn interval(&self) -> Duration {
+        if self.probes.is_idle() { IDLE_INTERVAL } else { INTERVAL }
+    }
+
+    fn record(&mut self, time: Option<Duration>, now: Duration) {
+        let bytes = self.dir.appended_bytes() + self.dir.cold_read_bytes();
+        let seconds = now.saturating_sub(self.at).as_secs_f64();
+        self.probes.add(Probe {
+            time: time.filter(|_| !self.dir.is_offline()),
+            bytes_per_second: (bytes.saturating_sub(self.bytes) as f64 / seconds) as u64,
+            is_full: self.dir.take_rejected_copy(),
+        });
+        (self.bytes, self.at) = (bytes, now);
+        let report = self.probes.report(self.dir.id());
+        self.probed.send_modify(|all| {
+            all.insert(report.directory, report);
+        });
+    }
+}
+
+/// Returns the time of a probe's I/O, without the wait for a thread.
+async fn time_probe(node: &NodeHandle, disk: SharedDisk, path: PathBuf) -> io::Result<Duration> {
+    let (clock, queued_at) = (node.clock.clone(), node.clock.monotonic());
+    let work = move || {
+        let started_at = clock.monotonic();
+        probe(&disk, &path).map(|()| clock.monotonic().saturating_sub(started_at))
+    };
+    let time = node.blocking.run(work).await?;
+    Ok(match node.blocking {
+        // A simulated disk takes its time before and after the work.
+        Blocking::Delayed(_) => node.clock.monotonic().saturating_sub(queued_at),
+        _ => time,
+    })
 }
 
 fn probe(disk: &SharedDisk, path: &Path) -> io::Result<()> {

@@ -13,7 +13,7 @@ use odeon_metadata::MetadataImage;
 use odeon_quorum::{Quorum, Timers};
 
 use super::NodeError;
-use super::disk_watchdog::HungDirs;
+use super::disk_watchdog::{HungDirs, ProbedDirs};
 use super::probes::{linked_nodes, links};
 
 pub(super) mod joining;
@@ -135,6 +135,7 @@ pub(super) struct Health {
     /// A voter's address and the cluster there, while every address of another voter leads to another cluster.
     other_cluster: Mutex<Option<(String, String)>>,
     pub(super) hung_dirs: HungDirs,
+    pub(super) probed_dirs: ProbedDirs,
 }
 
 impl Health {
@@ -153,6 +154,7 @@ impl Health {
             unreachable: Mutex::default(),
             other_cluster: Mutex::default(),
             hung_dirs: HungDirs::new(Default::default()),
+            probed_dirs: ProbedDirs::new(Default::default()),
         }
     }
 

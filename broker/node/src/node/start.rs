@@ -278,7 +278,13 @@ fn monitors(
     if matches!(source, MeshSource::Alone) {
         return Vec::new();
     }
-    let watchdogs = super::disk_watchdog::start(&tree.handle, disk, &health.hung_dirs, system);
+    let watchdogs = super::disk_watchdog::start(
+        &tree.handle,
+        disk,
+        &health.hung_dirs,
+        &health.probed_dirs,
+        system,
+    );
     let reporter = TaskGuard::spawn(health.clone().report(tree.status.clone()));
     let node = &tree.handle;
     let joining = super::health::joining::monitor(

@@ -280,6 +280,7 @@ fn broker_arguments(
             parts.clock.clone(),
         ),
         hung_dirs: parts.health.hung_dirs.subscribe(),
+        disk_reports: parts.health.probed_dirs.subscribe(),
         leases: Arc::default(),
         stalls: parts.stalls.clone(),
         rng: parts.rng.clone(),

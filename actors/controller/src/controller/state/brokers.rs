@@ -157,6 +157,7 @@ impl Decisions {
         );
         self.note_offline_directories(draft, id, &request.offline_log_dirs);
         draft.set_condition(id, request.condition);
+        self.disks.note(request);
         let broker = match draft.image.broker(id) {
             Some(broker) => broker.clone(),
             None => return Err(ErrorCode::StaleBrokerEpoch.into()),

@@ -6,6 +6,7 @@
 //! A drained broker leads only what no other can. A broker that reports a hanging disk loses a leadership only if
 //! another eligible replica is live.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -24,7 +25,8 @@ use super::reassignments::Assignment;
 use super::{Decisions, Draft};
 use crate::controller::HANDOFF_FEATURE;
 use crate::controller::message::{Election, ElectionResult, Refusal};
-use crate::restrictions::{listed_nodes, without_store};
+use crate::impaired_disks;
+use crate::restrictions::{drained, without_store};
 
 /// The config that lets any replica lead.
 const UNCLEAN: &str = "unclean.leader.election.enable";
@@ -53,7 +55,29 @@ pub(super) struct Loss<'a> {
     pub(super) all_but: Option<&'a [Uuid]>,
 }
 
+/// The drained brokers as they were last parsed, because one decision may need them for every partition.
+pub(super) type DrainedCache = RefCell<Option<Drained>>;
+
+#[derive(Debug)]
+pub(super) struct Drained {
+    /// The dynamic value of the setting.
+    text: Option<Arc<str>>,
+    nodes: Arc<BTreeSet<NodeId>>,
+}
+
 impl Decisions {
+    pub(super) fn drained(&self, image: &MetadataImage) -> Arc<BTreeSet<NodeId>> {
+        let text =
+            image.config_value(&ConfigResource::default_broker(), BalancerStatus::EXCLUDED_NODES);
+        let mut cache = self.drained.borrow_mut();
+        cache.take_if(|known| known.text.as_ref() != text);
+        let known = cache.get_or_insert_with(|| Drained {
+            text: text.cloned(),
+            nodes: Arc::new(drained(image, &self.settings.properties)),
+        });
+        known.nodes.clone()
+    }
+
     /// ElectLeaders. `None` means all partitions; then those that need no election are left out.
     pub(in crate::controller) fn elect_leaders(
         &self,
@@ -103,7 +127,7 @@ impl Decisions {
         if is_done {
             return Err(ErrorCode::ElectionNotNeeded.into());
         }
-        check_preferred(image, &self.settings.properties, name, current)?;
+        check_preferred(image, &self.drained(image), name, current)?;
         let change = || self.change_of(image, topic, partition, current);
         // The best reported log loses the fewest records. Without one, an unclean election takes a live replica,
         // because the operator has chosen not to wait for reports.
@@ -162,7 +186,8 @@ impl Decisions {
             election_scope: self.election_scope(image, &topic.name),
             may_lead: |id| may_lead(image, current, id),
             without_store: without_store(image, &topic.name, current),
-            drained: drained(image, &self.settings.properties),
+            drained: self.drained(image),
+            impaired: impaired_disks::replicas(image, current),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
             awaits_leader: hands_off(image, current),
@@ -228,7 +253,8 @@ impl Decisions {
             election_scope: self.election_scope(image, &topic.name),
             may_lead: |id| id != removed && may_lead(image, current, id),
             without_store: without_store(image, &topic.name, current),
-            drained: drained(image, &self.settings.properties),
+            drained: self.drained(image),
+            impaired: impaired_disks::replicas(image, current),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
             awaits_leader: hands_off(image, current),
@@ -331,6 +357,7 @@ impl Decisions {
 
 /// The partitions whose preferred replica should replace the leader. `statics` are the node's static settings.
 pub fn due_for_election(image: &MetadataImage, statics: &ConfigMap) -> Vec<(String, PartitionId)> {
+    let drained = drained(image, statics);
     let mut due = Vec::new();
     for topic in image.topics() {
         for (index, current) in &topic.partitions {
@@ -338,7 +365,7 @@ pub fn due_for_election(image: &MetadataImage, statics: &ConfigMap) -> Vec<(Stri
                 && id != current.leader
                 && current.isr.contains(&id)
                 && may_lead(image, current, id)
-                && check_preferred(image, statics, &topic.name, current).is_ok()
+                && check_preferred(image, &drained, &topic.name, current).is_ok()
             {
                 due.push((topic.name.to_string(), *index));
             }
@@ -350,7 +377,7 @@ pub fn due_for_election(image: &MetadataImage, statics: &ConfigMap) -> Vec<(Stri
 /// Rejects the replacement of a leader by a preferred replica that is a last choice.
 fn check_preferred(
     image: &MetadataImage,
-    statics: &ConfigMap,
+    drained: &BTreeSet<NodeId>,
     topic: &str,
     current: &PartitionImage,
 ) -> Result<(), Refusal> {
@@ -358,7 +385,6 @@ fn check_preferred(
         return Ok(());
     };
     let unfit = without_store(image, topic, current);
-    let drained = drained(image, statics);
     let is_better = |other: &NodeId| {
         !drained.contains(other) && !unfit.contains(other) && may_lead(image, current, *other)
     };
@@ -368,14 +394,14 @@ fn check_preferred(
         format!("Node {id} cannot use the remote store, so it could not serve the whole partition.")
     } else if is_drained && current.isr.iter().any(is_better) {
         format!("Node {id} is drained, and another replica can lead.")
+    } else if !drained.contains(&current.leader)
+        && impaired_disks::substitute(image, topic, current, id, drained).is_some()
+    {
+        format!("The disk of node {id} is slow or full, and another replica can lead.")
     } else {
         return Ok(());
     };
     Err(Refusal::new(ErrorCode::PreferredLeaderNotAvailable, message))
-}
-
-pub(super) fn drained(image: &MetadataImage, statics: &ConfigMap) -> BTreeSet<NodeId> {
-    listed_nodes(image, statics, BalancerStatus::EXCLUDED_NODES)
 }
 
 /// Whether a replica can lead: its broker is active and its directory is online. A replica that lost records must have

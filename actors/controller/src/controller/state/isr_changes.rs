@@ -10,6 +10,7 @@ use odeon_schema::metadata::PartitionChangeRecord;
 use super::partitions::{PartitionChange, SAME_LEADER};
 use super::{Decisions, Draft};
 use crate::controller::message::{AlterPartition, AlteredPartition, PartitionAlteration, Refusal};
+use crate::impaired_disks::substitute;
 use crate::restrictions::has_failed_directory;
 
 impl Decisions {
@@ -55,7 +56,8 @@ impl Decisions {
         // The partition epoch rises even without a change, which invalidates this leader's requests in flight.
         let mut record = change.build().unwrap_or_else(|| unchanged(alteration));
         if alteration.resigns && record.isr.as_ref().unwrap_or(&current.isr).contains(&leader) {
-            record.leader = leader;
+            let next = substitute(image, &topic.name, current, leader, &self.drained(image));
+            record.leader = next.filter(|_| record.isr.is_none()).unwrap_or(leader);
         }
         draft.push(record);
         let after = draft

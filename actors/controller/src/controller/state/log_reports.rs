@@ -12,7 +12,6 @@ use odeon_model::{BrokerEpoch, NodeId, PartitionId, TopicId};
 use odeon_schema::metadata::PartitionChangeRecord;
 
 use super::comparison::{Choice, Wait, choose};
-use super::elections::drained;
 use super::partitions::{ElectionScope, PartitionChange};
 use super::{Decisions, Draft};
 use crate::controller::command::Now;
@@ -191,7 +190,7 @@ impl Decisions {
         let (copies, mut replicas): (Vec<NodeId>, Vec<NodeId>) =
             current.replicas.iter().copied().partition(|id| current.is_unfinished_copy(*id));
         let last_choices = without_store(image, &topic.name, current);
-        let drained = drained(image, &self.settings.properties);
+        let drained = self.drained(image);
         replicas.sort_by_key(|id| (last_choices.contains(id), drained.contains(id)));
         if replicas.iter().all(|id| candidate(id).is_some() || !can_return(id)) {
             replicas.extend(copies);

@@ -5,6 +5,7 @@
 //! when no in-sync replica is available. With ELR disabled, the last member of an ISR never leaves it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use odeon_metadata::{LeaderRecoveryState, NO_LEADER, PartitionImage};
 use odeon_model::{NodeId, PartitionId, TopicId};
@@ -43,7 +44,9 @@ pub(super) struct PartitionChange<'a, F> {
     /// The replicas of a tiered partition that cannot read its remote log. They are the last choice in the ISR.
     pub(super) without_store: Vec<NodeId>,
     /// The drained brokers. They are elected only if no other replica is as good.
-    pub(super) drained: BTreeSet<NodeId>,
+    pub(super) drained: Arc<BTreeSet<NodeId>>,
+    /// The replicas on slow or full disks. In the ISR, they come just before the drained ones.
+    pub(super) impaired: Vec<NodeId>,
     /// `min.insync.replicas`, or `None` if ELR is disabled.
     pub(super) elr_min_isr: Option<usize>,
     /// Whether a partition without a live in-sync replica stays offline until its logs have been compared.
@@ -221,7 +224,13 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         let in_order = || self.assignment.ids();
         let online = in_order()
             .filter(|id| isr.contains(id) && (self.may_lead)(*id))
-            .min_by_key(|id| (self.without_store.contains(id), self.drained.contains(id)))
+            .min_by_key(|id| {
+                (
+                    self.without_store.contains(id),
+                    self.drained.contains(id),
+                    self.impaired.contains(id),
+                )
+            })
             // A leader that leaves the ISR is the last choice.
             .or_else(|| {
                 in_order()

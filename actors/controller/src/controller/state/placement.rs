@@ -10,6 +10,7 @@ use odeon_metadata::{BrokerImage, MetadataImage};
 use odeon_model::NodeId;
 use odeon_model::config::ConfigMap;
 
+use crate::impaired_disks;
 use crate::restrictions::Restrictions;
 
 /// How well a broker suits a new partition, the best first.
@@ -18,6 +19,8 @@ enum Fitness {
     Ready,
     /// It has no rack, and each replica could be in a rack of its own.
     Rackless,
+    /// All its disks are slow or full.
+    Impaired,
     /// It is drained or excluded. Unlike those below, it is also chosen to gain a rack.
     Drained,
     FailingToCopy,
@@ -43,12 +46,14 @@ pub(super) fn candidates<'a>(
     is_tiered: bool,
 ) -> Vec<Candidate<'a>> {
     let restrictions = Restrictions::of_brokers(image, statics);
+    let is_impaired = |id, dir| impaired_disks::of_directory(image, id, dir).is_some();
     let fitness = |broker: &BrokerImage| match &broker.id {
         id if restrictions.decommissioned.contains(id) => Fitness::Decommissioned,
         _ if !broker.is_active() => Fitness::Fenced,
         id if is_tiered && restrictions.without_store.contains(id) => Fitness::WithoutStore,
         id if restrictions.failing_to_copy.contains(id) => Fitness::FailingToCopy,
         id if restrictions.drained.contains(id) => Fitness::Drained,
+        id if broker.log_dirs.iter().all(|dir| is_impaired(*id, *dir)) => Fitness::Impaired,
         _ => Fitness::Ready,
     };
     let all = image.brokers().map(|broker| Candidate {

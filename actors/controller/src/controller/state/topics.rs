@@ -124,7 +124,11 @@ impl Decisions {
                 ..Default::default()
             });
         }
-        for (index, partition) in (0..).zip(partitions) {
+        for (index, mut partition) in (0..).zip(partitions) {
+            // Only the first replica of an adopted partition may have its records.
+            if topic.origin.is_none() {
+                self.avoid_impaired_disks(&draft.image, &topic.name, &mut partition);
+            }
             draft.push(partition.to_record(topic_id, index));
         }
         if topic.origin.is_some() && topic.configs.iter().any(|(key, _)| key == REMOTE_OWNER) {
@@ -338,7 +342,8 @@ impl Decisions {
             }
         };
         self.check_targets(&draft.image, replicas.iter().flatten())?;
-        for (index, partition) in (present..).zip(new_partitions(&draft.image, &replicas)?) {
+        for (index, mut partition) in (present..).zip(new_partitions(&draft.image, &replicas)?) {
+            self.avoid_impaired_disks(&draft.image, &topic.name, &mut partition);
             draft.push(partition.to_record(topic.id, index));
         }
         Ok(())

@@ -108,6 +108,7 @@ impl Node {
             offline_log_dirs: Vec::new(),
             disk_hung: false,
             condition: Default::default(),
+            disks: None,
         };
         assert!(!self.controller.broker_heartbeat(beat).await.unwrap().is_fenced);
         epoch

@@ -58,6 +58,7 @@ impl Three {
                 offline_log_dirs: Vec::new(),
                 disk_hung: false,
                 condition: Default::default(),
+                disks: None,
             };
             // On a busy machine, a response may arrive after its timeout.
             let reply = node.controller.broker_heartbeat(beat).await;

@@ -2,6 +2,7 @@
 //! retired or removed only after the segments of its entries have been synced.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use odeon_kernel::locks::lock;
 use odeon_kernel::sim::{Bug, is_planted};
@@ -16,6 +17,12 @@ use crate::format::checkpoint::RECOVERY_POINT;
 use crate::format::names::dir_name;
 use crate::partition::log::Log;
 use crate::partition::recovery::replay;
+
+/// A round of early syncs continues after a log that had this much to write. A retirement, or a switch to direct
+/// syncs, would otherwise find a backlog that stalls the disk.
+const BACKLOG_BYTES: u64 = 512 << 10;
+/// The most early syncs of a round, so that a retirement gets its turn.
+const ROUND_SYNCS: usize = 32;
 
 impl LogManager {
     /// Replays a partition's entries, if the journal has any. Returns the offset that its log must then reach.
@@ -69,9 +76,12 @@ impl LogManager {
             state.check_io(&error);
         }
         state.journal.close_active();
+        // An idle directory has no sync that would return it to the journal.
+        let now = self.clock.monotonic();
+        state.note_sync(now, now, 0);
     }
 
-    /// Runs one round of the syncs behind a directory's journal: a share of a retirement, or else one early sync.
+    /// Runs one round of the syncs behind a directory's journal: a share of a retirement, or else early syncs.
     /// Returns whether to call it again after a pause. See [`DirState::sync_due`]. Blocks.
     pub fn sync_journaled(&self, dir: &Arc<DirState>) -> bool {
         let steps = dir.journal.retirement_steps_due();
@@ -79,13 +89,20 @@ impl LogManager {
             let is_complete = (0..steps).all(|_| self.retire_journal_step(dir));
             return is_complete || dir.journal.retirement_steps_due() == 0;
         }
-        let is_stopping = lock(&dir.journal.retiring);
-        let Some((partition, end)) = dir.journal.next_early_sync().filter(|_| !*is_stopping) else {
-            return false;
-        };
-        if let Some(log) = self.journaled_log(dir, &partition) {
-            // A disk error takes the directory offline, and the retirement retries after any other error.
-            let _ = log.sync_segments(end);
+        for count in 0..ROUND_SYNCS {
+            let is_stopping = lock(&dir.journal.retiring);
+            let next = dir.journal.next_early_sync().filter(|_| !*is_stopping);
+            let Some((partition, end)) = next else {
+                return count > 0;
+            };
+            let log = self.journaled_log(dir, &partition);
+            if let Some(log) = log.filter(|log| log.view().recovery_point() < end) {
+                let bytes = log.shared.dirty_bytes.load(Ordering::Relaxed);
+                // A disk error takes the directory offline, and the retirement retries after any other error.
+                if log.sync_segments(end).is_err() || bytes < BACKLOG_BYTES {
+                    break;
+                }
+            }
         }
         true
     }

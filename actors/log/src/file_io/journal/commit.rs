@@ -4,6 +4,7 @@
 use std::io::IoSlice;
 use std::sync::Arc;
 
+use odeon_kernel::SharedClock;
 use odeon_kernel::locks::lock;
 use odeon_kernel::sim::{Bug, is_planted};
 
@@ -24,6 +25,7 @@ static ZEROS: [u8; 4096] = [0; 4096];
 pub struct JournalCommit {
     /// `None` once the results have been reported.
     dir: Option<Arc<DirState>>,
+    clock: SharedClock,
 }
 
 /// The result of a [`JournalCommit`].
@@ -37,8 +39,8 @@ pub struct CommittedEntries {
 }
 
 impl JournalCommit {
-    pub(crate) fn new(dir: Arc<DirState>) -> Self {
-        Self { dir: Some(dir) }
+    pub(crate) fn new(dir: Arc<DirState>, clock: SharedClock) -> Self {
+        Self { dir: Some(dir), clock }
     }
 
     /// Writes and syncs the submitted entries. Those for which there is no space are declined. Any other failure
@@ -47,10 +49,13 @@ impl JournalCommit {
         let (mut entries, mut durable) = (Vec::new(), 0);
         if let Some(dir) = &self.dir {
             entries = std::mem::take(&mut lock(&dir.journal.queue).submitted);
+            let began = self.clock.monotonic();
             durable = dir.journal.commit(dir, &entries).unwrap_or_else(|error| {
                 dir.check_io(&error);
                 0
             });
+            let bytes = entries[..durable].iter().map(|one| one.entry.size_bytes() as u64);
+            dir.note_sync(began, self.clock.monotonic(), bytes.sum());
         }
         CommittedEntries { commit: self, entries, durable }
     }
@@ -82,7 +87,7 @@ impl CommittedEntries {
             queue.has_committer = !queue.submitted.is_empty();
             queue.has_committer
         };
-        has_more.then(|| JournalCommit::new(dir))
+        has_more.then(|| JournalCommit::new(dir, commit.clock.clone()))
     }
 }
 

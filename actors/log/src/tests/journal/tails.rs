@@ -125,6 +125,14 @@ fn a_round_syncs_one_log_unless_the_journal_fills_up() {
 }
 
 #[test]
+fn one_round_syncs_all_logs_that_have_a_large_backlog() {
+    let mut node = Node::new(3, 16 << 20);
+    (0..6).for_each(|_| node.deferred_round(100_000));
+    assert!(node.manager.sync_journaled(&node.dir()));
+    assert_eq!(node.recovery_points(), [7; 3]);
+}
+
+#[test]
 fn a_log_waits_for_one_early_sync_however_often_its_entries_were_retired() {
     let mut node = Node::new(4, 4 << 20);
     for _ in 0..3 {

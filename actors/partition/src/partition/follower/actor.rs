@@ -403,6 +403,9 @@ impl Following {
             if error.takes_dir_offline() || matches!(error, LogError::Fenced { .. }) {
                 return Err(error);
             }
+            if error.is_out_of_room() {
+                self.arguments.log.directory().note_rejected_copy();
+            }
             self.stall.fail(self.arguments.log.partition(), error);
             // The disk is full; retry later.
             self.retry_later(myself);

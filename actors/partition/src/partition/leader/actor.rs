@@ -288,6 +288,8 @@ impl Actor for PartitionLeader {
                 state.arguments.producer_id_expiration_ms = producer_id_expiration_ms;
                 prepare_durability(&state.arguments.log, &config)?;
                 state.configure(&myself, config);
+                // A higher `min.insync.replicas` may need an isolated follower.
+                state.check_isr(&myself);
             }
             LeaderMsg::SetReplicas(partition) => {
                 state.decide.set_replicas(&partition);

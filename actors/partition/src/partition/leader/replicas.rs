@@ -105,6 +105,8 @@ pub(super) struct Replicas {
     /// Whether the metadata has eligible leader replicas.
     has_elr: bool,
     pub(super) hand_over: HandOver,
+    /// The followers that the ISR needs despite their impaired disks.
+    pub(super) recalled: Vec<NodeId>,
     /// When the completion of a reassignment was last requested.
     completion_at: Option<Duration>,
     /// A follower outside the ISR for which the high watermark waits, so that it can join.
@@ -128,7 +130,7 @@ pub(super) struct Replicas {
     since: Duration,
 }
 
-/// How long the high watermark waits for a follower that a reassignment needs in the ISR.
+/// How long the high watermark waits for a follower that is recalled, or that a reassignment needs in the ISR.
 const JOIN_TIME: Duration = Duration::from_secs(1);
 /// The time between two such waits.
 const JOIN_INTERVAL: Duration = Duration::from_secs(10);
@@ -162,6 +164,7 @@ impl Replicas {
             changes: partition.replica_changes(),
             has_elr: !partition.elr.is_empty(),
             hand_over: HandOver::default(),
+            recalled: Vec::new(),
             completion_at: None,
             joining: None,
             joining_since: None,
@@ -397,7 +400,7 @@ impl Replicas {
     }
 
     /// The ISR members that report less than the high watermark. A corrupt leader is included if another member can
-    /// lead, and one with a full disk if the others still meet `min.insync.replicas`.
+    /// lead, and one with a full disk if the others still meet `min.insync.replicas` and have its `acks=1` writes.
     fn lost(&self, check: &IsrCheck) -> Vec<NodeId> {
         // Every member had written the log up to the high watermark, so one with less has lost records. Its synced
         // offset can be lower without a loss, as after a change from `page-cache` to `fsync`.
@@ -408,9 +411,13 @@ impl Replicas {
         let members = self.isr.iter().copied();
         let mut lost: Vec<NodeId> = members.filter(lacks).collect();
         let others = self.isr.len().saturating_sub(lost.len() + 1);
+        let is_behind = |id: &NodeId| {
+            let end = self.followers.get(id).map(|known| known.report.log_end);
+            *id != self.own && !lost.contains(id) && end < Some(check.log_end)
+        };
         let must_resign = match check.health {
             LogHealth::Healthy => false,
-            LogHealth::Full => others >= check.min_insync.max(1),
+            LogHealth::Full => others >= check.min_insync.max(1) && !self.isr.iter().any(is_behind),
             LogHealth::Corrupt => others > 0,
         };
         if must_resign {
@@ -511,12 +518,13 @@ impl Replicas {
         let waited = self.joining_since.map_or(Duration::MAX, age);
         self.joining.take_if(|_| waited >= JOIN_TIME);
         let changes = &self.changes;
-        if waited < JOIN_INTERVAL || changes.adding.is_empty() && changes.removing.is_empty() {
+        let is_reassigning = !changes.adding.is_empty() || !changes.removing.is_empty();
+        if waited < JOIN_INTERVAL || !is_reassigning && self.recalled.is_empty() {
             return;
         }
         let close = self.followers.iter().find(|(id, follower)| {
             !self.isr.contains(id)
-                && !changes.removing.contains(id)
+                && (self.recalled.contains(id) || is_reassigning && !changes.removing.contains(id))
                 && position(&follower.report, check.durability) < check.high_watermark
                 && follower.caught_up_at > self.since
                 && age(follower.caught_up_at) <= JOIN_TIME / 2
@@ -526,10 +534,12 @@ impl Replicas {
         }
     }
 
-    /// Whether this replica may be removed at any moment.
+    /// Whether this replica may be removed or replaced at any moment.
     pub(super) fn is_leaving(&self) -> bool {
-        self.changes.removing.contains(&self.own)
-            && (self.is_unknown || self.removal_offset().is_some())
+        let has_resigned = !self.requested.is_empty() && !self.requested.contains(&self.own);
+        has_resigned
+            || self.changes.removing.contains(&self.own)
+                && (self.is_unknown || self.removal_offset().is_some())
     }
 
     /// Returns whether a request for `wanted` removes replicas. While that is too early, no replica joins.

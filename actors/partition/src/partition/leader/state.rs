@@ -120,7 +120,7 @@ impl<R> LeaderState<R> {
     }
 
     /// `min.insync.replicas`, capped at the number of original replicas.
-    fn min_insync(&self) -> usize {
+    pub(super) fn min_insync(&self) -> usize {
         let configured = self.replicas.min_insync(self.rules.min_insync_replicas);
         configured.max(self.decided_min_isr.min(self.replicas.all().len()))
     }
@@ -188,6 +188,11 @@ impl<R> LeaderState<R> {
             return end;
         }
         self.high_watermark
+    }
+
+    /// Notes the followers that the ISR needs despite their impaired disks.
+    pub(super) fn set_recalled(&mut self, recalled: Vec<NodeId>) {
+        self.replicas.recalled = recalled;
     }
 
     /// Keeps a follower out of the ISR until its next report.
@@ -301,7 +306,8 @@ impl<R> LeaderState<R> {
     pub(super) fn advance(&mut self) -> impl Iterator<Item = R> + '_ {
         self.raise_high_watermark();
         let high_watermark = self.high_watermark;
-        let held_from = if self.holds_writes() { self.handed_over_to() } else { Offset::MAX };
+        let holds = self.pending.iter().any(|pending| pending.is_held) && self.holds_writes();
+        let held_from = if holds { self.handed_over_to() } else { Offset::MAX };
         // A duplicate waits for its original's offset, so the queue is not sorted. Scanning it is cheap, because it
         // holds only the requests in flight.
         let (done, waiting) =

@@ -400,6 +400,37 @@ fn a_restarted_leader_counts_all_replicas_until_earlier_alterations_are_settled(
 }
 
 #[test]
+fn a_leader_with_a_full_disk_loses_no_acknowledged_record_when_it_resigns() {
+    let mut state = three(Durability::Fsync, &[1, 2, 3]);
+    state.written(5, NOW);
+    state.report(3, at(5, 5), NOW);
+    for (end, resigns) in [(4, false), (5, true)] {
+        state.report(2, at(end, end), NOW);
+        let request = state.check_isr(LAG, NOW, LogHealth::Full, |_, _| true).request;
+        assert_eq!(request.is_some(), resigns);
+    }
+    state.written(6, NOW);
+    assert_eq!(state.acknowledge(5, 5), None);
+}
+
+#[test]
+fn a_leader_that_commits_alone_waits_for_a_recalled_impaired_follower() {
+    for (recalled, committed) in [(vec![], 20), (vec![2], 10)] {
+        let rules = rules(1, Durability::PageCache);
+        let mut state = LeaderState::new(replicas(&[1, 2], &[1]), rules, begins(0, 0, 0));
+        let now = NOW + Duration::from_secs(1);
+        state.set_recalled(recalled);
+        state.report(2, at(0, 0), now);
+        for end in [10, 20] {
+            state.written(end, now);
+            answered(&mut state);
+            assert_eq!(wanted(&mut state, now, |_, _| true), None);
+        }
+        assert_eq!(state.high_watermark(), committed);
+    }
+}
+
+#[test]
 fn a_leader_with_a_full_disk_resigns_if_enough_others_are_in_sync() {
     let mut state = three(Durability::Fsync, &[1, 2, 3]);
     state.report(2, at(0, 0), NOW);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odeon_actors::impaired_disks::{self, ISOLATION_ENABLE, Impairment};
 use odeon_actors::limits::LimitWarning;
 use odeon_kernel::stalls::StallReport;
 use odeon_model::{PartitionId, TieredStats, tags};
@@ -51,6 +52,7 @@ pub(super) fn describe(gateway: &GatewayState, request: &RawTaggedField) -> Opti
     let mut others = Vec::new();
     if request.value.is_empty() {
         others.extend(gateway.node.stalls.reports().iter().map(of_stall));
+        others.extend(of_disks(gateway));
         others.extend(gateway.node.limits.warnings().iter().map(of_limit));
     }
     if !others.is_empty() {
@@ -59,6 +61,42 @@ pub(super) fn describe(gateway: &GatewayState, request: &RawTaggedField) -> Opti
     let mut json = failures?.into_json();
     json.as_array_mut()?.extend(others);
     Some(RawTaggedField { tag: tags::NODE_PROBLEMS, value: json.to_string().into() })
+}
+
+/// Clients show an impaired disk like a stall.
+fn of_disks(gateway: &GatewayState) -> Vec<Value> {
+    let (node, image) = (&gateway.node, gateway.node.image.get());
+    let mut problems = Vec::new();
+    for dir in node.logs.directories() {
+        let Some(impairment) = impaired_disks::of_directory(&image, node.node_id, dir.id()) else {
+            continue;
+        };
+        let (cause, remedy) = match impairment {
+            Impairment::Slow => {
+                ("syncs have taken far longer than on the other nodes", "Repair the disk")
+            }
+            Impairment::Full => ("followers have had no space for records", "Free some space"),
+        };
+        let remedy = format!(
+            "Its replicas lead and stay in the ISRs only where they are needed. {remedy}, and they return by \
+             themselves. `{ISOLATION_ENABLE}=false` makes writes wait for them."
+        );
+        // The signature is unique, so that clients merge no two disks into one problem.
+        let signature = format!(
+            "has a {} disk at {} (id {})",
+            impairment.name(),
+            dir.path().display(),
+            dir.id()
+        );
+        problems.push(json!({
+            "kind": STALLED,
+            "signature": signature,
+            "cause": cause,
+            "remedy": remedy,
+            "partitions": {},
+        }));
+    }
+    problems
 }
 
 fn of_limit(warning: &LimitWarning) -> Value {

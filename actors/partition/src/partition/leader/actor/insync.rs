@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use odeon_actors_controller::impaired_disks;
 use odeon_actors_controller::restrictions::has_failed_directory;
 use odeon_kernel::{TaskGuard, spawn};
 use odeon_metadata::PartitionImage;
@@ -91,6 +92,8 @@ impl Leading {
 
     /// Requests an ISR change if one is needed.
     pub(super) fn check_isr(&mut self, myself: &ActorRef<LeaderMsg>) {
+        let (isolated, recalled) = self.impaired_replicas();
+        self.decide.set_recalled(recalled);
         let arguments = &self.arguments;
         let now = arguments.clock.monotonic();
         let changer = &arguments.changer;
@@ -100,6 +103,7 @@ impl Leading {
             let partition =
                 image.partition_by_id(arguments.view.topic_id, arguments.view.partition);
             changer.may_join(id, epoch)
+                && !isolated.contains(&id)
                 && !partition.is_some_and(|one| has_failed_directory(&image, one, id))
         };
         let health = match (arguments.log.damage(), self.is_full) {
@@ -139,6 +143,20 @@ impl Leading {
             self.publish();
         }
         self.schedule_lag_check(myself);
+    }
+
+    /// Returns the replicas on impaired disks that must not join the ISR, and those that it needs.
+    fn impaired_replicas(&self) -> (Vec<NodeId>, Vec<NodeId>) {
+        if self.decide.isr().len() == self.decide.replicas().all().len() {
+            return Default::default();
+        }
+        let (image, view) = (self.arguments.changer.image(), &self.arguments.view);
+        let Some(current) = image.partition_by_id(view.topic_id, view.partition) else {
+            return Default::default();
+        };
+        let min_insync = self.decide.min_insync();
+        let impaired = impaired_disks::replicas(&image, current).into_iter();
+        impaired.partition(|id| impaired_disks::is_isolated(&image, current, *id, min_insync))
     }
 
     /// Ends the hold of an announced election if it has expired, and otherwise sets the timer for that.
