@@ -13,7 +13,7 @@
 //! | `monitor`, `invariants` | continuous checks, and one invariant in each file |
 //! | `counts`, `features` | the number of events of each kind, and the features that have met |
 //! | `bugs` | known bugs that the simulation must find |
-//! | `reassignment`, `balancer`, `maintenance`, `copies` | directed scenarios |
+//! | `reassignment`, `balancer`, `maintenance`, `copies`, `impaired_disks` | directed scenarios |
 //! | `tiering` | directed scenarios, and a suite with several clusters on one store |
 //! | `mirror` | a suite with two clusters, and a mirror between them |
 
@@ -35,6 +35,7 @@ mod faults;
 mod features;
 mod goals;
 mod health;
+mod impaired_disks;
 mod invariants;
 mod known;
 mod load;

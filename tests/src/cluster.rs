@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use odeon::{MeshSource, Node, NodeOptions};
 use odeon_actors::tiering::{MemoryStore, SharedStore};
-use odeon_kernel::sim::{Pace, SimClock, SimDisk};
+use odeon_kernel::sim::{DiskSpeed, Pace, SimClock, SimDisk};
 use odeon_kernel::{Blocking, Rng, Seams, SharedClock, SharedDisk, SystemClock, TaskGuard, spawn};
 use odeon_mesh::{Cut, LinkFault, LocalNetwork, LocalOptions};
 use odeon_metadata::MetadataImage;
@@ -212,6 +212,7 @@ impl ClusterBuilder {
         let cluster = TestCluster { inner: Arc::new(Inner { builder: self, network, machines }) };
         for id in cluster.ids() {
             cluster.slow_disk(id, None);
+            cluster.throttle_disk(id, None);
             cluster.hang_disk(id, None);
         }
         cluster
@@ -325,6 +326,11 @@ impl TestCluster {
     /// Simulated clusters only.
     pub fn slow_disk(&self, id: NodeId, delay_max: Option<Duration>) {
         pace(id).set(delay_max);
+    }
+
+    /// Limits the speed of a node's syncs in one directory, until this is called with `None`. Simulated clusters only.
+    pub fn throttle_disk(&self, id: NodeId, limit: Option<(&str, DiskSpeed)>) {
+        pace(id).throttle(limit.map(|(directory, speed)| (std::path::Path::new(directory), speed)));
     }
 
     /// Makes a node's blocking work in `directory` hang, until this is called with `None`. Simulated clusters only.

@@ -8,6 +8,6 @@ mod run;
 
 pub use clock::SimClock;
 pub use disk::{DiskFault, DiskHook, DiskOp, IgnoredSync, PathFilter, SimDisk, SpaceLimit};
-pub use pace::Pace;
+pub use pace::{DiskSpeed, Pace};
 pub use planted::{Bug, Planted, is_planted, plant};
 pub use run::run;

@@ -40,6 +40,8 @@ pub struct Counts {
     pub full_disks: u64,
     pub damaged_disks: u64,
     pub hung_disks: u64,
+    /// Replicas that left an ISR because of a slow disk.
+    pub isolated_replicas: u64,
     /// Accepted moves between log directories.
     pub moves: u64,
     /// Moves that the Balancer started, and those that it cancelled.
@@ -78,6 +80,7 @@ impl AddAssign for Counts {
         self.full_disks += other.full_disks;
         self.damaged_disks += other.damaged_disks;
         self.hung_disks += other.hung_disks;
+        self.isolated_replicas += other.isolated_replicas;
         self.moves += other.moves;
         self.balancer_moves += other.balancer_moves;
         self.balancer_cancellations += other.balancer_cancellations;
@@ -116,6 +119,7 @@ impl Counts {
             Suite::Swarm => [
                 self.damaged_disks,
                 self.hung_disks,
+                self.isolated_replicas,
                 self.moves,
                 self.balancer_moves,
                 self.balancer_cancellations,

@@ -17,6 +17,7 @@ mod disks;
 pub mod lasting;
 mod leaders;
 mod machines;
+pub mod slow_disks;
 pub mod storage;
 mod store;
 

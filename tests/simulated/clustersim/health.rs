@@ -10,7 +10,7 @@ use odeon_tests::{ClusterBuilder, TestCluster};
 
 use super::commands::{self, Command};
 
-fn simulate<F>(builder: ClusterBuilder, scenario: fn(TestCluster) -> F)
+pub(super) fn simulate<F>(builder: ClusterBuilder, scenario: fn(TestCluster) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {

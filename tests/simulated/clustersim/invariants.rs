@@ -13,6 +13,7 @@ pub mod durable;
 pub mod groups;
 pub mod hand_overs;
 pub mod insync;
+pub mod isolation;
 pub mod leaders;
 pub mod liveness;
 pub mod metadata;

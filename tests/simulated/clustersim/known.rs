@@ -59,6 +59,8 @@ pub struct Known {
     /// The short faults so far.
     pub faults: Vec<Fault>,
     pub lasting: Option<Lasting>,
+    /// While slow disks are the only fault, the nodes that may be isolated for them.
+    pub slower_nodes: Option<Vec<NodeId>>,
     pub has_lost_power: bool,
     /// The start of the current round, if it has no faults.
     pub calm_since: Option<Duration>,

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use odeon_actors::goals;
+use odeon_actors::impaired_disks::ISOLATION_ENABLE;
 use odeon_kernel::clock::timeout;
 use odeon_kernel::locks::lock;
 use odeon_kernel::{Rng, spawn};
@@ -386,6 +387,17 @@ impl Operator {
             self.intent().decommissioned.insert(node);
         }
         Some(())
+    }
+
+    /// Tries once to turn the isolation of slow and full disks on or off, if that is a change.
+    pub async fn set_isolation(&self, is_on: bool) {
+        let is_off = self.cluster.newest_image().is_some_and(|image| {
+            let value = image.config_value(&ConfigResource::default_broker(), ISOLATION_ENABLE);
+            value.is_some_and(|value| &**value == "false")
+        });
+        if is_on == is_off {
+            let _ = self.run(&format!("cluster config set {ISOLATION_ENABLE}={is_on}")).await;
+        }
     }
 
     /// Lets the moves in progress finish.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use odeon_kernel::{Clock, TaskGuard, spawn};
 
-use super::faults::{self, lasting, storage};
+use super::faults::{self, lasting, slow_disks, storage};
 use super::invariants::{self, at_rest, converged, groups, hand_overs, liveness, tiered};
 use super::setup::Setup;
 use super::{World, load, money, monitor, queues};
@@ -35,10 +35,12 @@ pub enum Round {
     FullDirectory,
     /// One node restarts without access to the store.
     MissingStore,
+    /// The disks of one, two or all nodes are slow.
+    SlowDisks,
 }
 
 impl Round {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Calm,
         Self::Restart,
         Self::Faults,
@@ -48,13 +50,14 @@ impl Round {
         Self::FailedDirectory,
         Self::FullDirectory,
         Self::MissingStore,
+        Self::SlowDisks,
     ];
 
     pub fn is_possible(self, setup: &Setup) -> bool {
         match self {
             Self::Calm | Self::Faults | Self::FullDirectory => true,
             Self::Damage | Self::HungDisk => setup.voters >= 3,
-            Self::Restart | Self::LostNode => setup.nodes > 1,
+            Self::Restart | Self::LostNode | Self::SlowDisks => setup.nodes > 1,
             Self::FailedDirectory => setup.log_dirs.contains(','),
             Self::MissingStore => setup.has_store,
         }
@@ -62,6 +65,7 @@ impl Round {
 
     async fn run(self, world: &World) -> Result<(), String> {
         world.operator.record(&format!("round {self:?}"));
+        Box::pin(world.operator.set_isolation(true)).await;
         world.known().is_healed = false;
         world.known().calm_since = (self == Self::Calm).then(|| world.clock.monotonic());
         let mut writer = hand_overs::Writer::new(world);
@@ -102,6 +106,7 @@ impl Round {
                 faults::heal_and_restart(world).await?;
             }
             Self::HungDisk => storage::hang(world).await?,
+            Self::SlowDisks => slow_disks::run(world).await,
             _ => {
                 world.pause(1_500).await;
                 lasting::begin(world, self).await;

@@ -105,6 +105,8 @@ pub struct Setup {
     pub has_stale_majority: bool,
     /// The victim of a `LostNode` round, unless it is random.
     pub lost_node: Option<NodeId>,
+    /// The operator waits until a repaired disk returns by itself, which makes the run much longer.
+    pub awaits_disks: bool,
     /// A second operator runs commands at the same time.
     pub has_overlaps: bool,
     pub has_transactions: bool,
@@ -135,6 +137,7 @@ impl Setup {
             aims_at_segment: false,
             has_stale_majority: false,
             lost_node: None,
+            awaits_disks: false,
             has_overlaps: rng.one_in(2),
             spare: (nodes < 7 && rng.one_in(3)).then_some(nodes + 1),
             racks: rng.one_of(&[Racks::None, Racks::Some, Racks::All]),
@@ -166,7 +169,7 @@ impl Setup {
         setup.actions.extend(setup.spare.map(|_| Action::AddNode));
         setup.actions.extend(vec![Action::Reassign; rng.below(4) as usize]);
         let mut rounds =
-            [&Round::ALL[..], &[Round::Faults; 5], &[Round::Calm, Round::Damage, Round::Damage]]
+            [&Round::ALL[..], &[Round::Faults; 4], &[Round::Calm, Round::Damage, Round::Damage]]
                 .concat();
         rounds.retain(|round| round.is_possible(&setup));
         setup.rounds = vec![rng.one_of(&rounds), rng.one_of(&rounds)];
@@ -189,6 +192,7 @@ impl Setup {
         setup.aims_at_segment =
             matches!(setup.damage, Damage::FlipBit | Damage::Truncate | Damage::DeleteFile)
                 && rng.one_in(3);
+        setup.awaits_disks = rng.one_in(8);
         // Chance alone would rarely combine what these need.
         if (4..=5).contains(&nodes) && seed % 3 == 2 {
             setup.lose_rack();
@@ -196,6 +200,13 @@ impl Setup {
             setup.rounds[0] = Round::Restart;
             // The followers are then behind the acknowledgements.
             setup.latency_ms = setup.latency_ms.max(20);
+        } else if nodes >= 3 && seed % 12 == 1 {
+            setup.rounds[0] = Round::SlowDisks;
+            setup.topics[0].replicas = 3;
+        }
+        if setup.rounds.contains(&Round::SlowDisks) {
+            // A slow disk then neither exceeds the lag limit nor causes elections of the quorum.
+            (setup.lag_ms, setup.election_ms) = (5_000, 1_000);
         }
         if nodes > 1 && setup.rounds.iter().any(|one| matches!(one, Round::Calm | Round::Restart)) {
             let quiet = setup.topics[2].clone();
@@ -297,10 +308,11 @@ impl Setup {
             .set("replica.lag.time.max.ms", &self.lag_ms.to_string())
             .set("controller.quorum.election.timeout.ms", &self.election_ms.to_string())
             .set("odeon.election.wait.ms", if self.has_short_wait { "500" } else { "30000" });
+        let needs_probes = |one: &Round| matches!(one, Round::HungDisk | Round::SlowDisks);
         let optional = [
             (!self.has_journal, ("odeon.log.journal.bytes", "0")),
             (self.has_short_retention, ("log.cleaner.delete.retention.ms", "300")),
-            (self.rounds.contains(&Round::HungDisk), ("odeon.log.dir.io.timeout.ms", "3000")),
+            (self.rounds.iter().any(needs_probes), ("odeon.log.dir.io.timeout.ms", "3000")),
             (
                 self.rounds.contains(&Round::Restart),
                 ("leader.imbalance.check.interval.seconds", "1"),

@@ -366,6 +366,7 @@ impl Disk for SimDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.shared.begin(DiskOp::SyncDir, path)?;
+        super::pace::note_sync(path, 0);
         let mut state = self.shared.lock();
         if state.ignores(IgnoredSync::Dirs, path) {
             return Ok(());

@@ -9,6 +9,7 @@ use odeon_kernel::Clock;
 use odeon_metadata::{MetadataImage, PartitionImage};
 use odeon_model::NodeId;
 
+use super::isolation;
 use crate::clustersim::operator::Action;
 use crate::clustersim::rounds::Round;
 use crate::clustersim::topics::{PAGE_CACHE, TIERED, UNCLEAN};
@@ -53,7 +54,11 @@ pub fn check(world: &World, before: &MetadataImage, now: &MetadataImage) {
             }
             let change = Change { world, images: [before, now], place, key, old, new };
             world.cluster.note(|| format!("{:?} becomes {}", change.place, describe(new)));
-            if let Some(problem) = change.election().or_else(|| change.placement()) {
+            let problem = change
+                .election()
+                .or_else(|| change.placement())
+                .or_else(|| isolation::check(world, change.images, spec.name, old?, new));
+            if let Some(problem) = problem {
                 world.known().wrong(format!("{:?}: {problem}", change.place));
             }
         }

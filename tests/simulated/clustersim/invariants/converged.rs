@@ -2,10 +2,12 @@
 //! committed records, every voter has the committed metadata, and nothing moves.
 //!
 //! The operator helps only as the manual says: by lifting throttles, restarting a node whose disk had failed, and
-//! giving up the records that a topic's settings did not protect.
+//! giving up the records that a topic's settings did not protect. A repaired disk stays isolated for longer than a
+//! round lasts, so in most runs the operator also turns isolation off.
 
 use std::time::Duration;
 
+use odeon_actors::impaired_disks;
 use odeon_client::ProblemKind;
 use odeon_kernel::Clock;
 
@@ -13,11 +15,14 @@ use super::{at_rest, changes, replicas};
 use crate::clustersim::{World, commands, faults};
 
 const TIMEOUT: Duration = Duration::from_secs(45);
+/// How long a disk that was slow stays isolated.
+const RECOVERY: Duration = Duration::from_secs(35);
 /// Longer than the Balancer's interval.
 const INTERVAL: Duration = Duration::from_millis(700);
 
 pub async fn check(world: &World) -> Result<(), String> {
-    let deadline = world.clock.monotonic() + TIMEOUT;
+    let recovery = if world.setup.awaits_disks { RECOVERY } else { Duration::ZERO };
+    let deadline = world.clock.monotonic() + TIMEOUT + recovery;
     for attempt in 1.. {
         faults::heal_and_restart(world).await?;
         for topic in &world.setup.topics {
@@ -27,6 +32,9 @@ pub async fn check(world: &World) -> Result<(), String> {
             }
         }
         world.operator.finish().await;
+        if !world.setup.awaits_disks && impaired_disks::exist(&world.image()) {
+            world.operator.set_isolation(false).await;
+        }
         let before = check_metadata(world);
         world.clock.sleep(INTERVAL).await;
         let mut result =
@@ -81,6 +89,9 @@ fn check_metadata(world: &World) -> Result<(), String> {
     let image = world.image();
     if let Some(id) = world.operator.brokers().into_iter().find(|id| !image.is_active(*id)) {
         return Err(format!("node {id} is not active"));
+    }
+    if impaired_disks::exist(&image) {
+        return Err("a disk is still isolated".to_owned());
     }
     for topic in image.topics() {
         for (index, one) in &topic.partitions {

@@ -86,6 +86,12 @@ impl Content {
         self.resize(len);
     }
 
+    /// The size of the sectors that the next sync writes.
+    pub(super) fn unsynced_bytes(&self) -> u64 {
+        let sectors = self.unsynced.range(..self.bytes.len().div_ceil(SECTOR_BYTES));
+        (sectors.count() * SECTOR_BYTES) as u64
+    }
+
     pub(super) fn sync(&mut self) {
         self.unsynced.clear();
         self.lengths.clear();

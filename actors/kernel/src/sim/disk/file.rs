@@ -9,6 +9,7 @@ use super::content::Content;
 use super::tree::InodeId;
 use super::{DiskOp, IgnoredSync, Shared, State, to_usize};
 use crate::disk::{DirLock, DiskFile};
+use crate::sim::pace::note_sync;
 
 pub(super) struct SimLock {
     pub(super) shared: Arc<Shared>,
@@ -126,6 +127,7 @@ impl DiskFile for SimFile {
         let mut state = self.state()?;
         let ignored = state.ignores(IgnoredSync::Files, &self.path);
         let content = &mut state.tree.file(self.inode)?.content;
+        note_sync(&self.path, content.unsynced_bytes());
         match fault {
             Err(fault) => {
                 content.fail_sync();

@@ -123,3 +123,40 @@ fn only_work_in_a_hanging_directory_waits_until_the_hang_ends() {
         hung.await.unwrap().unwrap();
     });
 }
+
+#[test]
+fn syncs_in_a_throttled_directory_share_its_bandwidth_and_overlap_their_latency() {
+    use std::io::IoSlice;
+    use std::path::Path;
+
+    use crate::disk::{Disk, OpenMode};
+    use crate::sim::{DiskSpeed, SimDisk};
+
+    let clock = SimClock::new(0);
+    let disk = SimDisk::new(Arc::new(clock.clone()));
+    disk.create_dir_all(Path::new("/data")).unwrap();
+    run(&clock.clone(), &rng(1), async move {
+        let pace = Pace::of(2);
+        let speed = DiskSpeed { latency: Duration::from_secs(10), bytes_per_second: 1_024 };
+        for (limit, expected) in
+            [(Some((Path::new("/data"), speed)), [0, 12, 14]), (None, [0, 0, 0])]
+        {
+            pace.throttle(limit);
+            let syncs = ["/other", "/data/a", "/data/b"].map(|path| {
+                let file = disk.open(Path::new(path), OpenMode::Create).unwrap();
+                file.write_all_at(&[IoSlice::new(&[1; 2_048])], 0).unwrap();
+                let (clock, since) = (clock.clone(), clock.monotonic());
+                spawn(async move {
+                    Blocking::Delayed(pace).run(move || file.sync_data()).await.unwrap();
+                    (clock.monotonic() - since).as_secs()
+                })
+            });
+            let mut seconds = Vec::new();
+            for sync in syncs {
+                seconds.push(sync.await.unwrap());
+            }
+            seconds[1..].sort_unstable();
+            assert_eq!(seconds, expected);
+        }
+    });
+}
