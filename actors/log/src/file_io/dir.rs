@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use odeon_kernel::disk::{SharedDisk, SpaceReserve};
 use odeon_kernel::locks::lock;
+use odeon_kernel::system::reserved_memory_limit;
 use odeon_kernel::{ByteBudget, Signal};
 use odeon_model::{TopicPartition, Uuid};
 
@@ -24,6 +25,8 @@ use crate::file_io::write_path::WritePath;
 const CONCURRENT_SYNCS: u64 = 4;
 /// The same limit on a saturated disk. Concurrent syncs share the file system's commit and the device's flush.
 const CONCURRENT_DIRECT_SYNCS: u64 = 64;
+/// A `ulimit` counts the 2 MiB stack of each sync's thread. With this much for each, they take 3% of it.
+const MEMORY_PER_SYNC: u64 = 64 << 20;
 /// The maximum number of threads that a stalled disk can block in writes.
 const CONCURRENT_WRITES: u64 = 4;
 /// A disk is almost full, as in the health report, if less than its size divided by this is free.
@@ -31,6 +34,12 @@ const ALMOST_FULL_PART: u64 = 20;
 
 /// How long after a cluster's recovery its records and group offsets do not expire, in milliseconds.
 pub const RECOVERY_GRACE_MS: i64 = 24 * 60 * 60 * 1000;
+
+/// Returns the maximum number of concurrent syncs on a saturated disk, which is a multiple of [`CONCURRENT_SYNCS`].
+fn direct_syncs(ulimit_bytes: Option<u64>) -> u64 {
+    let affordable = ulimit_bytes.unwrap_or(u64::MAX) / MEMORY_PER_SYNC;
+    affordable.clamp(1, CONCURRENT_DIRECT_SYNCS).next_multiple_of(CONCURRENT_SYNCS)
+}
 
 /// A class of disk work with its own concurrency limit. No lane waits for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,7 +120,7 @@ impl DirState {
             recovered_ms: AtomicI64::new(i64::MIN),
             disk,
             logs: AtomicIsize::new(0),
-            prompt: ByteBudget::new(CONCURRENT_DIRECT_SYNCS),
+            prompt: ByteBudget::new(direct_syncs(reserved_memory_limit())),
             behind: ByteBudget::new(1),
             maintenance: ByteBudget::new(1),
             write: ByteBudget::new(CONCURRENT_WRITES),
@@ -152,7 +161,7 @@ impl DirState {
     /// Returns the number of a lane's [permits](DirState::slots) that a sync takes.
     pub fn sync_permits(&self, lane: Lane) -> u64 {
         match lane == Lane::Prompt && !self.bypasses_journal() {
-            true => CONCURRENT_DIRECT_SYNCS / CONCURRENT_SYNCS,
+            true => self.prompt.capacity_bytes() / CONCURRENT_SYNCS,
             false => 1,
         }
     }
@@ -371,5 +380,14 @@ impl PreallocationLimit {
 
     pub(crate) fn release(&self, bytes: u64) {
         self.reserved.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_low_ulimit_reduces_the_concurrent_syncs() {
+        let limits = [Some(0), Some(400 << 20), Some(2 << 30), Some(1 << 40), None];
+        assert_eq!(limits.map(super::direct_syncs), [4, 8, 32, 64, 64]);
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct ObjectStorage {
 
 impl ObjectStorage {
     pub(super) fn new(backend: Backend) -> std::io::Result<Self> {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = odeon_kernel::system::usable_cores();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads((cores / 2).clamp(1, MAX_THREADS))
             .thread_name("odeon-tiering")
