@@ -174,10 +174,6 @@ pub(crate) struct S3Config {
     #[serde(default = "timestamp")]
     pub(crate) timestamp_field: String,
 
-    /// Whether the store must enforce `If-None-Match`. With `false`, the sink looks for each object before it writes
-    /// it, and two tasks that write at the same time can lose records.
-    #[serde(default = "enabled")]
-    pub(crate) enable_conditional_writes: bool,
     /// The size of each part of a multipart upload, in bytes. A task holds one part in memory.
     #[serde(default = "part_size")]
     #[schemars(range(min = 5_242_880, max = 2_147_483_647))]
@@ -319,6 +315,7 @@ const UNSUPPORTED_KEYS: &[(&str, &[&str], &str)] = &[
         "records are not projected; a new schema starts a new object",
     ),
     ("directory.delim", &["/"], "directories are separated by /"),
+    ("enable.conditional.writes", &["true"], "the sink never overwrites an object"),
     ("s3.schema.partition.affix.type", &["NONE"], "paths do not contain schema names"),
     ("s3.wan.mode", &["false"], "the sink does not select an accelerated endpoint"),
     ("s3.sse.customer.key", &[], "the sink does not send encryption keys"),

@@ -97,14 +97,6 @@ impl Chain {
         }
     }
 
-    /// Shortens the extent of a [`Step::Create`] whose first `too_many` records exceed a size limit. It keeps three
-    /// quarters of them, to leave space for what the format still buffers, and at least one.
-    pub(crate) fn shorten(&self, extent: Extent, too_many: usize) -> Extent {
-        let records = (too_many * 3 / 4).max(1);
-        let (last, checksum) = self.records[records - 1];
-        Extent { last, records, last_checksum: Some(checksum), ..extent }
-    }
-
     pub(crate) fn stored(&mut self, object: Extent) {
         self.object = Some(object);
     }

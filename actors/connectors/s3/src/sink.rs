@@ -20,6 +20,8 @@ use crate::upload::Uploader;
 const MAX_OPEN_RECORDS: usize = 1_000_000;
 /// Each open object takes up to a block of the spool in memory.
 const MAX_OPEN_OBJECTS: usize = 10_000;
+const WEAKER_GUARANTEE: &str = "the store ignores If-None-Match, so the sink looks for each object before it writes \
+    it; a replaced task's late upload can lose or repeat records if its successor cannot list and abort it";
 
 pub(crate) struct S3Sink {
     encoder: Encoder,
@@ -55,7 +57,10 @@ impl Sink for S3Sink {
     }
 
     async fn check(config: S3Config, task: &TaskContext) -> Vec<ConfigError> {
-        let probed = async { Store::new(&config, task)?.probe().await };
+        let probed = async {
+            let naming = Arc::clone(Encoder::new(&config)?.naming());
+            Store::new(&config, task)?.probe(naming.prefix()).await
+        };
         probed.await.err().into_iter().collect()
     }
 
@@ -67,7 +72,7 @@ impl Sink for S3Sink {
         let encoder = Encoder::new(&config).map_err(ConnectError::fatal)?;
         let store = Store::new(&config, task).map_err(ConnectError::fatal)?;
         // Without this, a task that cannot write would count as running until its first rotation.
-        store.probe().await?;
+        store.probe(encoder.naming().prefix()).await?;
         let open = OpenObjects {
             partitions: BTreeMap::new(),
             rotation: Rotation::new(&config).map_err(ConnectError::fatal)?,
@@ -81,6 +86,7 @@ impl Sink for S3Sink {
             usage: Usage::default(),
             max_bytes: usize::try_from(config.s3_spool_max_bytes).unwrap_or(usize::MAX),
         };
+        open.report();
         let tolerance = task.properties().get("errors.tolerance");
         let tolerates_errors = tolerance.is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
         let dead_letters = task.properties().get("errors.deadletterqueue.topic.name");
@@ -235,9 +241,15 @@ impl OpenObjects {
 
     fn report(&self) {
         let Usage { records, bytes, objects } = self.usage;
-        self.uploader.task.set_progress(match records {
-            0 => String::new(),
-            _ => format!("{records} records ({bytes} bytes) in {objects} open objects wait for the next rotation"),
-        });
+        let mut notes = Vec::new();
+        if records > 0 {
+            notes.push(format!(
+                "{records} records ({bytes} bytes) in {objects} open objects wait for the next rotation"
+            ));
+        }
+        if self.uploader.store.ignores_conditions() {
+            notes.push(WEAKER_GUARANTEE.to_owned());
+        }
+        self.uploader.task.set_progress(notes.join("; "));
     }
 }

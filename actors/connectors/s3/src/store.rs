@@ -23,13 +23,10 @@ use object_store::{
     ObjectStore, PutMode, PutMultipartOptions, PutOptions, RetryConfig, TagSet,
 };
 use odeon_connect::{ConfigError, ConnectError, Result, TaskContext};
-use tokio::sync::OnceCell;
 
 use crate::config::S3Config;
 use crate::ledger::Extent;
-use crate::naming::Naming;
 pub use bucket::Bucket;
-use conditions::{Conditions, NO_RECORDS};
 pub(crate) use endpoint::validate;
 use errors::{Explainer, elements};
 use transport::Transport;
@@ -50,8 +47,6 @@ const LAST_CHECKSUM: &str = "odeon-last-record-crc32";
 pub(crate) enum Outcome {
     Created,
     Exists,
-    /// Nothing was sent: this many records exceed one request, and a multipart upload could overwrite an object.
-    TooLarge(usize),
 }
 
 pub(crate) struct Multipart {
@@ -72,11 +67,8 @@ pub(crate) struct Store {
     url: String,
     region: String,
     has_tags: bool,
+    is_amazon: bool,
     explainer: Explainer,
-    /// The object that the checks write.
-    marker: Path,
-    conditions: Conditions,
-    has_conditional_multipart: OnceCell<bool>,
 }
 
 fn builder(
@@ -116,11 +108,7 @@ impl Store {
             builder.clone().with_client_options(options).build().map_err(endpoint::unusable)
         };
         let if_absent = (reqwest::header::IF_NONE_MATCH, HeaderValue::from_static("*"));
-        let marker = format!("{}odeon-write-check", Naming::new(config)?.prefix());
         Ok(Self {
-            marker: Path::parse(marker).map_err(endpoint::unusable)?,
-            conditions: Conditions::of(config),
-            has_conditional_multipart: OnceCell::new(),
             plain: client(HeaderMap::new())?,
             creating: client(endpoint::object_headers(config)?)?,
             completing: client(HeaderMap::from_iter([if_absent]))?,
@@ -129,21 +117,27 @@ impl Store {
             url,
             region: config.s3_region.clone(),
             has_tags: config.s3_object_tagging,
+            is_amazon: config.store_url.is_empty(),
         })
     }
 
-    /// Shows that objects can be written, by starting an upload and aborting it, and that none is overwritten.
-    pub(crate) async fn probe(&self) -> Result<(), ConfigError> {
-        let path = &self.marker;
+    /// Shows that objects can be written below `prefix`, by starting an upload and aborting it.
+    pub(crate) async fn probe(&self, prefix: &str) -> Result<(), ConfigError> {
+        let path = Path::parse(format!("{prefix}odeon-write-check")).map_err(endpoint::unusable)?;
         let probing = async {
-            let options = self.multipart_options(NO_RECORDS);
-            let started = self.creating.create_multipart_opts(path, options).await;
+            let options = self.multipart_options(Extent {
+                first: 0,
+                last: 0,
+                records: 0,
+                checksum: 0,
+                last_checksum: None,
+            });
+            let started = self.creating.create_multipart_opts(&path, options).await;
             let id =
-                started.map_err(|error| self.explainer.explain("s3:PutObject", path, &error))?;
-            let aborted = self.plain.abort_multipart(path, &id).await;
+                started.map_err(|error| self.explainer.explain("s3:PutObject", &path, &error))?;
+            let aborted = self.plain.abort_multipart(&path, &id).await;
             aborted
-                .map_err(|error| self.explainer.explain("s3:AbortMultipartUpload", path, &error))?;
-            self.check_conditional_put().await
+                .map_err(|error| self.explainer.explain("s3:AbortMultipartUpload", &path, &error))
         };
         let timed_out = |_| Err(self.explainer.unreachable("it did not respond in time"));
         tokio::time::timeout(PROBE_TIMEOUT, Box::pin(probing)).await.unwrap_or_else(timed_out)
@@ -151,24 +145,13 @@ impl Store {
 
     pub(crate) async fn put(&self, key: &str, extent: Extent, bytes: Vec<u8>) -> Result<Outcome> {
         let path = Path::parse(key)?;
-        let mode = match self.conditions {
-            Conditions::Enforced | Conditions::Unknown => PutMode::Create,
-            Conditions::Disabled if self.is_taken(&path).await? => return Ok(Outcome::Exists),
-            Conditions::Disabled => PutMode::Overwrite,
-        };
-        Ok(self.put_as(mode, &path, extent, bytes).await?)
-    }
-
-    async fn put_as(
-        &self,
-        mode: PutMode,
-        path: &Path,
-        extent: Extent,
-        bytes: Vec<u8>,
-    ) -> Result<Outcome, ConfigError> {
+        if self.is_taken(&path).await? {
+            return Ok(Outcome::Exists);
+        }
         let PutMultipartOptions { tags, attributes, .. } = self.multipart_options(extent);
-        let options = PutOptions { mode, tags, attributes, ..PutOptions::default() };
-        self.outcome(path, self.creating.put_opts(path, bytes.into(), options).await)
+        let options =
+            PutOptions { mode: PutMode::Create, tags, attributes, ..PutOptions::default() };
+        self.outcome(&path, self.creating.put_opts(&path, bytes.into(), options).await)
     }
 
     pub(crate) async fn start(&self, key: &str, extent: Extent) -> Result<Multipart> {
@@ -193,12 +176,14 @@ impl Store {
 
     pub(crate) async fn complete(&self, upload: &Multipart) -> Result<Outcome> {
         let Multipart { path, id, parts } = upload;
-        let client = match self.has_conditional_multipart().await? {
-            true => &self.completing,
-            false if self.is_taken(path).await? => return Ok(Outcome::Exists),
-            false => &self.plain,
-        };
-        Ok(self.outcome(path, client.complete_multipart(path, id, parts.clone()).await)?)
+        if self.ignores_conditions() {
+            self.abort_others(path.as_ref(), Some(id.as_str())).await;
+        }
+        if self.is_taken(path).await? {
+            return Ok(Outcome::Exists);
+        }
+        let client = if self.ignores_conditions() { &self.plain } else { &self.completing };
+        self.outcome(path, client.complete_multipart(path, id, parts.clone()).await)
     }
 
     /// A failure is only logged, because the upload's own error matters more.
@@ -211,8 +196,8 @@ impl Store {
         }
     }
 
-    /// Aborts the uploads that killed tasks have left under the name of an object that exists now.
-    pub(crate) async fn abort_others(&self, key: &str) {
+    /// Aborts the uploads of killed or replaced tasks: all of this name but `own`.
+    pub(crate) async fn abort_others(&self, key: &str, own: Option<&str>) {
         let (Ok(path), Some(list)) = (Path::parse(key), self.list_uploads(key).await) else {
             tracing::debug!(
                 key,
@@ -221,7 +206,8 @@ impl Store {
             return;
         };
         // The list may have uploads of longer keys. Their ids mean nothing under this key.
-        let ids: Vec<_> = elements(&list, "UploadId").map(str::to_owned).collect();
+        let ids: Vec<_> =
+            elements(&list, "UploadId").filter(|id| Some(*id) != own).map(str::to_owned).collect();
         for id in ids {
             self.abort(Multipart { path: path.clone(), id, parts: Vec::new() }).await;
         }
@@ -301,11 +287,7 @@ impl Store {
         }
     }
 
-    fn outcome<T>(
-        &self,
-        path: &Path,
-        result: object_store::Result<T>,
-    ) -> Result<Outcome, ConfigError> {
+    fn outcome<T>(&self, path: &Path, result: object_store::Result<T>) -> Result<Outcome> {
         use object_store::Error::{AlreadyExists, Precondition};
         match result {
             Ok(_) => Ok(Outcome::Created),
@@ -314,7 +296,7 @@ impl Store {
             Err(AlreadyExists { source, .. }) if source.is::<object_store::Error>() => {
                 Ok(Outcome::Exists)
             }
-            Err(error) => Err(self.explainer.explain("s3:PutObject", path, &error)),
+            Err(error) => Err(self.explainer.explain("s3:PutObject", path, &error).into()),
         }
     }
 }

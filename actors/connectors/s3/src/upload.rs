@@ -26,8 +26,6 @@ struct Object<'a> {
     key: String,
     extent: Extent,
     spooled: &'a Spooled,
-    /// Whether another task may give it other records. The objects of keys and headers are the same for all tasks.
-    fixes_range: bool,
 }
 
 impl Uploader {
@@ -48,26 +46,18 @@ impl Uploader {
             match step.map_err(|(object, reason)| conflict(&key(object, &spooled[0]), &reason))? {
                 None => return Ok(()),
                 Some(Step::Create(extent)) => {
-                    let spooled = &spooled[0];
-                    let mut object =
-                        Object { key: key(extent, spooled), extent, spooled, fixes_range: true };
-                    let stored = loop {
-                        match self.create(&object).await? {
-                            Outcome::Created => break object.extent,
-                            Outcome::Exists => break self.existing(source, &object).await?,
-                            Outcome::TooLarge(records) => {
-                                object.extent = chain.shorten(extent, records)
-                            }
-                        }
-                    };
-                    chain.stored(stored);
+                    let object =
+                        Object { key: key(extent, &spooled[0]), extent, spooled: &spooled[0] };
+                    chain.stored(match self.create(&object).await? {
+                        Outcome::Created => extent,
+                        Outcome::Exists => self.existing(source, &object).await?,
+                    });
                 }
                 Some(Step::Finish(extent, records)) => {
                     // The first object has fixed the range, so every task writes the same keys and headers.
                     for spooled in &spooled[1..] {
                         let extent = Extent { records, ..extent };
-                        let key = key(extent, spooled);
-                        self.create(&Object { key, extent, spooled, fixes_range: false }).await?;
+                        self.create(&Object { key: key(extent, spooled), extent, spooled }).await?;
                     }
                     for spooled in spooled.iter_mut() {
                         spooled.queue.remove(records)?;
@@ -97,14 +87,13 @@ impl Uploader {
             if outcome != Ok(Outcome::Created) {
                 self.store.abort(upload).await;
             }
-            if outcome.is_ok() {
-                self.store.abort_others(&object.key).await;
+            if outcome.is_ok() && !self.store.ignores_conditions() {
+                self.store.abort_others(&object.key, None).await;
             }
         }
         let counter = match outcome.as_ref().map_err(Clone::clone)? {
             Outcome::Created => "objects written",
             Outcome::Exists => "objects that existed",
-            Outcome::TooLarge(_) => "objects shortened to one request",
         };
         self.task.count_event(counter, 1);
         outcome
@@ -112,7 +101,7 @@ impl Uploader {
 
     /// Leaves the multipart upload in `upload`, if the object needs one.
     async fn send(&self, object: &Object<'_>, upload: &mut Option<Multipart>) -> Result<Outcome> {
-        let Object { key, extent, spooled, .. } = object;
+        let Object { key, extent, spooled } = object;
         if spooled.queue.bytes() > self.part_bytes && self.store.exists(key).await {
             return Ok(Outcome::Exists);
         }
@@ -123,13 +112,13 @@ impl Uploader {
                 self.task.extend_call(ASSEMBLY_TIMEOUT);
             }
             writer.write(records.next_record()?)?;
-            if !self.send_full_parts(object, writer.output(), upload).await? {
-                return Ok(Outcome::TooLarge(index + 1));
-            }
+            self.send_full_parts(object, writer.output(), upload).await?;
         }
         let mut rest = writer.finish()?;
-        if !self.send_full_parts(object, &mut rest, upload).await? {
-            return Ok(Outcome::TooLarge(extent.records));
+        self.send_full_parts(object, &mut rest, upload).await?;
+        if upload.is_none() && self.store.ignores_conditions() {
+            // A successor can abort a multipart upload, but not a single request.
+            *upload = Some(self.store.start(key, *extent).await?);
         }
         match upload {
             None => self.store.put(key, *extent, rest).await,
@@ -141,18 +130,13 @@ impl Uploader {
     }
 
     /// Leaves at least one byte, so that the last part is not empty. All other parts have the same size.
-    /// Returns `false` if the object must be shortened instead.
     async fn send_full_parts(
         &self,
         object: &Object<'_>,
         output: &mut Vec<u8>,
         upload: &mut Option<Multipart>,
-    ) -> Result<bool> {
+    ) -> Result<()> {
         while output.len() > self.part_bytes {
-            if object.fixes_range && self.store.needs_single_requests().await? {
-                // A single record is in memory anyway, so it is sent whole.
-                return Ok(object.extent.records == 1);
-            }
             let upload = match upload {
                 Some(upload) => upload,
                 None => upload.insert(self.store.start(&object.key, object.extent).await?),
@@ -160,7 +144,7 @@ impl Uploader {
             let rest = output.split_off(self.part_bytes);
             self.store.put_part(upload, std::mem::replace(output, rest)).await?;
         }
-        Ok(true)
+        Ok(())
     }
 }
 

@@ -102,14 +102,13 @@ impl Minio {
         text
     }
 
-    /// Every object of a bucket but the S3 sink's marker, by its key.
+    /// Every object of a bucket, by its key.
     pub(crate) async fn objects(&self, bucket: &str) -> BTreeMap<String, Bytes> {
         let (store, mut objects) = (self.store(bucket), BTreeMap::new());
         for object in store.list(None).try_collect::<Vec<_>>().await.unwrap() {
             let content = store.get(&object.location).await.unwrap().bytes().await;
             objects.insert(object.location.to_string(), content.unwrap());
         }
-        objects.retain(|key, _| !key.ends_with("odeon-write-check"));
         objects
     }
 }

@@ -71,6 +71,5 @@ async fn a_role_uploads_parts_with_checksums_through_a_proxy() {
     assert_eq!(count("proxy-authorization: Basic bWU6aHVudGVyMg=="), heads.len());
     assert_eq!(count("/sts/aws4_request"), 3, "two validations and one task");
     assert_eq!(count("x-amz-security-token: "), heads.len() - 3);
-    assert_eq!(count(".bin?partNumber="), 3);
-    assert_eq!(count("PUT http://"), count("x-amz-checksum-sha256: "));
+    assert_eq!((count("PUT http://"), count("x-amz-checksum-sha256: ")), (3, 3));
 }

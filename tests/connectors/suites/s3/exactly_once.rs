@@ -72,11 +72,16 @@ async fn kills_between_an_upload_and_its_commit_cause_no_duplicates_with_timed_r
     for start in [0, 40, 80] {
         odeon.produce("t", numbered(start..start + 10)).await;
         wait_committed(&odeon, "sink", start as i64 + 10).await;
-        // The store creates objects, and the task never learns of it.
+        // The store creates objects, and the task never finishes its rotation.
         proxy.block_responses();
         odeon.produce("t", numbered(start + 10..start + 25)).await;
         wait_until("an uncommitted object", async || {
-            stored_ids(&minio).await.len() as u64 > start + 10
+            let is_stored = stored_ids(&minio).await.len() as u64 > start + 10;
+            if !is_stored {
+                // Each upload follows a lookup, which needs its response.
+                proxy.allow_responses(1);
+            }
+            is_stored
         })
         .await;
         // These make the replay end its objects elsewhere.

@@ -3,7 +3,7 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::{TryStreamExt, stream};
@@ -65,6 +65,7 @@ pub(super) struct Transport {
     stall_timeout: StallTimeout,
     /// How often the drain rate is halved. An upload that timed out may have been moving through the buffers.
     slowdowns: Arc<AtomicU32>,
+    is_google: Arc<AtomicBool>,
 }
 
 impl Transport {
@@ -118,7 +119,13 @@ impl Transport {
             max_response_bytes: MAX_RESPONSE_BYTES,
             stall_timeout: STALL_TIMEOUT,
             slowdowns: Arc::default(),
+            is_google: Arc::default(),
         })
+    }
+
+    /// Whether a response came from Google Cloud Storage, whose private endpoints can have any host name.
+    pub(super) fn is_google(&self) -> bool {
+        self.is_google.load(Ordering::Relaxed)
     }
 
     async fn exchange(
@@ -134,6 +141,9 @@ impl Transport {
         }
         let mut response = request.headers(head.headers).send().await.map_err(failed)?;
         progress.notify_one();
+        if response.headers().contains_key("x-guploader-uploadid") {
+            self.is_google.store(true, Ordering::Relaxed);
+        }
         let limit = self.max_response_bytes;
         let length = response.content_length().unwrap_or(0).min(limit as u64);
         let mut bytes = Vec::with_capacity(length as usize);

@@ -5,50 +5,66 @@ use odeon_connect::{Record, Result, Sink, SinkRecord, TaskContext};
 
 use crate::config::tests::config;
 use crate::sink::S3Sink;
-use crate::store::mock::{Mock, header};
+use crate::store::mock::Mock;
 
 const RECORDS: i64 = 20;
 /// Values of `s3.part.size`. Each record takes five bytes.
 const ONE_PART: u32 = 1_000;
 const SEVERAL_PARTS: u32 = 32;
-const BELOW_A_RECORD: u32 = 4;
 
+/// A store that ignores `If-None-Match`.
 #[derive(Default)]
 struct Lake {
-    /// The methods whose `If-None-Match` is ignored. `POST` completes a multipart upload.
-    ignoring: &'static [&'static str],
+    is_google: bool,
     /// The status of every `HEAD`.
     head_status: Option<&'static str>,
     /// The head of the request that began each object, by path.
     objects: BTreeMap<String, String>,
+    /// The same of each open upload, by id.
     uploads: BTreeMap<String, String>,
-    overwritten: usize,
+    started: usize,
+    written: usize,
 }
 
 impl Lake {
     fn respond(&mut self, head: &str) -> (&'static str, String) {
-        const OK: &str = "200 OK\r\netag: a";
+        let ok = match self.is_google {
+            true => "200 OK\r\netag: a\r\nx-guploader-uploadid: a",
+            false => "200 OK\r\netag: a",
+        };
         let mut words = head.split(' ');
         let (method, target) = (words.next().unwrap(), words.next().unwrap());
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let first_request = match method {
-            "HEAD" => return (self.head_status.unwrap_or_else(|| self.head(path)), String::new()),
-            "POST" if query.starts_with("uploads") => {
-                self.uploads.insert(path.to_owned(), head.to_owned());
-                return (OK, "<Result><UploadId>1</UploadId></Result>".to_owned());
+        let first_request = match (method, query.strip_prefix("uploadId=")) {
+            ("HEAD", _) => {
+                return (self.head_status.unwrap_or_else(|| self.head(path)), String::new());
             }
-            "POST" => self.uploads[path].clone(),
-            "PUT" if query.is_empty() => head.to_owned(),
-            _ => return (OK, String::new()),
+            ("GET", _) => {
+                let ids = self.uploads.keys().map(|id| format!("<UploadId>{id}</UploadId>"));
+                return (ok, ids.collect());
+            }
+            ("POST", None) => {
+                self.started += 1;
+                self.uploads.insert(self.started.to_string(), head.to_owned());
+                return (ok, format!("<Result><UploadId>{}</UploadId></Result>", self.started));
+            }
+            ("DELETE", Some(id)) => {
+                self.uploads.remove(id);
+                return (ok, String::new());
+            }
+            ("POST", Some(id)) => {
+                assert!(
+                    !self.is_google || self.uploads.len() == 1,
+                    "another upload can still complete"
+                );
+                self.uploads.remove(id).unwrap()
+            }
+            ("PUT", _) if query.is_empty() => head.to_owned(),
+            _ => return (ok, String::new()),
         };
-        if self.objects.contains_key(path) {
-            if header(head, "if-none-match").is_some() && !self.ignoring.contains(&method) {
-                return ("412 Precondition Failed", String::new());
-            }
-            self.overwritten += usize::from(path.ends_with(".json"));
-        }
+        self.written += 1;
         self.objects.insert(path.to_owned(), first_request);
-        (OK, "<Result><ETag>a</ETag></Result>".to_owned())
+        (ok, "<Result><ETag>a</ETag></Result>".to_owned())
     }
 
     /// Omits the last record's checksum, which the sink could only verify with a broker.
@@ -60,17 +76,6 @@ impl Lake {
         let lines: Vec<_> = object.lines().filter(is_kept).collect();
         format!("200 OK\r\netag: a\r\n{}", lines.join("\r\n")).leak()
     }
-
-    /// The offsets in each archived object.
-    fn offsets(&self) -> Vec<Vec<i64>> {
-        let offsets = |head: &str| -> Vec<i64> {
-            let number = |name: &str| header(head, name).unwrap().parse::<i64>().unwrap();
-            let end = number("x-amz-meta-odeon-last-offset") + 1;
-            (end - number("x-amz-meta-odeon-records")..end).collect()
-        };
-        let archived = self.objects.iter().filter(|(path, _)| path.ends_with(".json"));
-        archived.map(|(_, head)| offsets(head)).collect()
-    }
 }
 
 async fn serve(lake: Lake) -> (Mock, Arc<Mutex<Lake>>) {
@@ -80,12 +85,11 @@ async fn serve(lake: Lake) -> (Mock, Arc<Mutex<Lake>>) {
 }
 
 /// Runs a new task from offset 0. Another `timestamp_ms` stands for a recreated topic.
-async fn archive(mock: &Mock, conditional: &str, part_bytes: u32, timestamp_ms: i64) -> Result<()> {
+async fn archive(mock: &Mock, part_bytes: u32, timestamp_ms: i64) -> Result<()> {
     let mut config = config(&[
         ("store.url", &mock.url),
         ("flush.size", &RECORDS.to_string()),
         ("s3.part.retries", "0"),
-        ("enable.conditional.writes", conditional),
     ]);
     config.s3_part_size = part_bytes;
     let task = TaskContext::new("sink", 0, 1);
@@ -97,53 +101,35 @@ async fn archive(mock: &Mock, conditional: &str, part_bytes: u32, timestamp_ms: 
 }
 
 #[tokio::test]
-async fn a_store_that_ignores_the_condition_fails_validation_and_gets_no_records() {
-    let (mock, lake) = serve(Lake { ignoring: &["PUT", "POST"], ..Lake::default() }).await;
-    let task = TaskContext::new("sink", 0, 1);
-    let errors = Box::pin(S3Sink::check(config(&[("store.url", &mock.url)]), &task)).await;
-    assert_eq!(errors[0].key, "enable.conditional.writes");
-    let error = archive(&mock, "true", ONE_PART, 0).await.unwrap_err().to_string();
-    assert!(error.contains("set enable.conditional.writes=false"), "{error}");
-    assert!(lake.lock().unwrap().offsets().is_empty());
-}
-
-#[tokio::test]
-async fn neither_a_replay_nor_a_recreated_topic_overwrites_an_object() {
-    let cases: [(&'static [&'static str], &str, u32, bool); 6] = [
-        (&[], "true", SEVERAL_PARTS, false),
-        (&["POST"], "true", ONE_PART, false),
-        (&["POST"], "true", SEVERAL_PARTS, true),
-        (&["POST"], "true", BELOW_A_RECORD, true),
-        (&["PUT", "POST"], "false", ONE_PART, false),
-        (&["PUT", "POST"], "false", SEVERAL_PARTS, false),
-    ];
-    for (ignoring, conditional, part_bytes, is_split) in cases {
-        let (mock, lake) = serve(Lake { ignoring, ..Lake::default() }).await;
-        for _ in 0..2 {
-            archive(&mock, conditional, part_bytes, 0).await.unwrap();
+async fn neither_a_replay_nor_a_recreated_topic_nor_a_failed_lookup_overwrites_an_object() {
+    for is_google in [false, true] {
+        for part_bytes in [ONE_PART, SEVERAL_PARTS] {
+            let (mock, lake) = serve(Lake { is_google, ..Lake::default() }).await;
+            for _ in 0..2 {
+                archive(&mock, part_bytes, 0).await.unwrap();
+            }
+            let error = archive(&mock, part_bytes, 1).await.unwrap_err().to_string();
+            assert!(error.contains("the topic was recreated"), "{error}");
+            lake.lock().unwrap().head_status = Some("503 Slow Down");
+            archive(&mock, part_bytes, 1).await.unwrap_err();
+            assert_eq!(lake.lock().unwrap().written, 1, "{is_google} {part_bytes}");
         }
-        let error = archive(&mock, conditional, part_bytes, 1).await.unwrap_err().to_string();
-        assert!(error.contains("Nothing was overwritten"), "{error}");
-        let lake = lake.lock().unwrap();
-        let (objects, case) = (lake.offsets(), format!("{ignoring:?} {part_bytes}"));
-        assert_eq!(objects.concat(), Vec::from_iter(0..RECORDS), "{case}");
-        assert_eq!((lake.overwritten, objects.len() > 1), (0, is_split), "{case}");
     }
 }
 
 #[tokio::test]
-async fn an_object_that_a_lookup_misses_is_not_overwritten() {
-    let cases: [(&'static [&'static str], &str, u32, &'static str); 3] = [
-        // As when another task writes the object just after the lookup.
-        (&["POST"], "true", SEVERAL_PARTS, "404 Not Found"),
-        (&["PUT", "POST"], "false", ONE_PART, "403 Forbidden"),
-        (&["PUT", "POST"], "false", SEVERAL_PARTS, "503 Slow Down"),
-    ];
-    for (ignoring, conditional, part_bytes, status) in cases {
-        let (mock, lake) = serve(Lake { ignoring, ..Lake::default() }).await;
-        archive(&mock, conditional, part_bytes, 0).await.unwrap();
-        lake.lock().unwrap().head_status = Some(status);
-        archive(&mock, conditional, part_bytes, 1).await.unwrap_err();
-        assert_eq!(lake.lock().unwrap().overwritten, 0, "{status}");
-    }
+async fn keys_that_may_not_list_the_bucket_write_objects() {
+    let (mock, lake) = serve(Lake { head_status: Some("403 Forbidden"), ..Lake::default() }).await;
+    archive(&mock, ONE_PART, 0).await.unwrap();
+    assert_eq!(lake.lock().unwrap().written, 1);
+}
+
+#[tokio::test]
+async fn a_replaced_tasks_upload_to_google_is_aborted_before_the_lookup() {
+    let uploads = BTreeMap::from([("zombie".to_owned(), String::new())]);
+    let (mock, _) = serve(Lake { is_google: true, uploads, ..Lake::default() }).await;
+    archive(&mock, ONE_PART, 0).await.unwrap();
+    let requests = mock.requests();
+    let methods: Vec<_> = requests.iter().filter_map(|head| head.split(' ').next()).collect();
+    assert_eq!(methods.join(" "), "POST DELETE POST PUT GET DELETE HEAD POST");
 }
