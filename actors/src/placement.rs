@@ -86,7 +86,7 @@ pub struct Nodes {
     pub racks: Racks,
     /// Their free space, which a plan uses up.
     pub space: Space,
-    /// The nodes that report that they fail to copy. They get only a replica that must move and has no other place.
+    /// The nodes that fail to copy or have slow disks. They get only a replica that must move and has no other place.
     pub failing: BTreeSet<NodeId>,
     /// How many recent copies to each node were given up. Replacing a node and relieving a disk prefer the fewest.
     pub failed_copies: BTreeMap<NodeId, usize>,

@@ -16,7 +16,8 @@ pub mod probes;
 /// The setting that lets the controller mark directories.
 pub const ISOLATION_ENABLE: &str = "odeon.log.dir.isolation.enable";
 
-/// Maps the ids of directories to `IMPAIRMENT BROKER_EPOCH`. It is no legal topic name, so clients cannot change it.
+/// Maps the ids of directories to `IMPAIRMENT BROKER_EPOCH`. While there are any, it also maps the ids of brokers that
+/// are about to stop to `stopping`. It is no legal topic name, so clients cannot change it.
 pub(crate) static MARKS: LazyLock<ConfigResource> =
     LazyLock::new(|| ConfigResource::topic("odeon:impaired-disks"));
 
@@ -60,6 +61,12 @@ pub fn of_directory(image: &MetadataImage, node: NodeId, directory: Uuid) -> Opt
     [Impairment::Slow, Impairment::Full].into_iter().find(|one| one.mark(broker) == **mark)
 }
 
+/// Whether all log directories of a broker are impaired.
+pub fn covers(image: &MetadataImage, broker: &BrokerImage) -> bool {
+    let is_impaired = |id: &Uuid| of_directory(image, broker.id, *id).is_some();
+    !broker.log_dirs.is_empty() && broker.log_dirs.iter().all(is_impaired)
+}
+
 /// The impairment of a replica's log directory.
 pub fn of_replica(
     image: &MetadataImage,
@@ -78,7 +85,7 @@ pub fn replicas(image: &MetadataImage, partition: &PartitionImage) -> Vec<NodeId
 /// Whether a follower belongs outside the ISR, because its disk is impaired and the other members suffice.
 ///
 /// They must meet `min_insync`. In place of a slow replica, they must also be two, and not lack its rack as their
-/// second one.
+/// second one. None of them may be about to stop.
 pub fn is_isolated(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -107,7 +114,8 @@ pub fn is_isolated(
     let rack = |id: NodeId| image.broker(id).and_then(|broker| broker.rack.as_deref());
     let racks = BTreeSet::from_iter(others.iter().copied().filter_map(rack));
     let has_racks = racks.len() >= 2 || rack(node).is_none_or(|own| racks.contains(own));
-    others.len() >= min_insync.max(2) && has_racks
+    let is_stopping = |id: &NodeId| image.config_value(&MARKS, &id.to_string()).is_some();
+    others.len() >= min_insync.max(2) && has_racks && !others.iter().any(is_stopping)
 }
 
 /// The in-sync replica that should lead in place of `node`, if the disk of `node` is impaired.

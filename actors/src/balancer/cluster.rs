@@ -9,6 +9,7 @@ use super::state::Inputs;
 use super::survey::{Replica, Survey};
 use crate::balancer_moves::{self, Key};
 use crate::goals::Terms;
+use crate::impaired_disks;
 use crate::limits::REPLICAS;
 use crate::placement::{Disk, Level, Nodes, Placement, Space};
 use crate::restrictions::{Condition, has_failed_directory};
@@ -171,13 +172,10 @@ impl Inputs {
             }
         }
         let racks = self.image.brokers().map(|one| (one.id, one.rack.clone()));
-        Nodes {
-            ids,
-            racks: racks.collect(),
-            space,
-            failing: self.restrictions.failing_to_copy.clone(),
-            failed_copies: BTreeMap::new(),
-        }
+        let impaired = self.image.brokers().filter(|one| impaired_disks::covers(&self.image, one));
+        let mut failing = self.restrictions.failing_to_copy.clone();
+        failing.extend(impaired.map(|one| one.id));
+        Nodes { ids, racks: racks.collect(), space, failing, failed_copies: BTreeMap::new() }
     }
 
     fn disks(&self, survey: &Survey) -> Vec<Disk> {

@@ -65,7 +65,8 @@ pub(super) fn disk_reports(broker: &BrokerArguments) -> Option<DiskReports> {
     let min_insync =
         broker_setting(&image, broker.node_id, &broker.properties, "min.insync.replicas")?;
     let directories = broker.disk_reports.borrow().values().copied().collect();
-    Some(DiskReports { min_insync: min_insync.parse().ok()?, directories })
+    let is_stopping = *broker.stopping.borrow();
+    Some(DiskReports { min_insync: min_insync.parse().ok()?, is_stopping, directories })
 }
 
 #[cfg(test)]

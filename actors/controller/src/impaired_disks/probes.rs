@@ -25,6 +25,8 @@ const NEGLIGIBLE_BYTES_PER_SECOND: u64 = 4_000_000;
 pub struct DiskReports {
     /// The broker's default of `min.insync.replicas`, which the controller's own settings may not show.
     pub min_insync: usize,
+    /// Whether the broker is about to stop, and waits for slow replicas to rejoin its ISRs.
+    pub is_stopping: bool,
     /// The directories that have been probed.
     pub directories: Vec<DiskReport>,
 }

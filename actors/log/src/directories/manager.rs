@@ -452,7 +452,7 @@ impl LogManager {
     fn emptiest(&self) -> Result<&Dir> {
         let online = self.dirs.iter().filter(|dir| !dir.state.is_offline());
         online
-            .min_by_key(|dir| (dir.state.fullness(), dir.state.logs()))
+            .min_by_key(|dir| (dir.state.fullness(), dir.state.is_impaired(), dir.state.logs()))
             .ok_or(LogError::NoDirectory)
     }
 }

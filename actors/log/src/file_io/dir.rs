@@ -70,6 +70,7 @@ pub struct DirState {
     /// A write failed for lack of space since the free space was last refreshed.
     pub(crate) ran_out: AtomicBool,
     has_rejected_copy: AtomicBool,
+    is_impaired: AtomicBool,
     pub(crate) appended_bytes: AtomicU64,
     pub(crate) cold_read_bytes: AtomicU64,
     /// When the cluster was last recovered, in milliseconds since 1970; `i64::MIN` if never.
@@ -115,6 +116,7 @@ impl DirState {
             reserve,
             ran_out: AtomicBool::new(false),
             has_rejected_copy: AtomicBool::new(false),
+            is_impaired: AtomicBool::new(false),
             appended_bytes: AtomicU64::new(0),
             cold_read_bytes: AtomicU64::new(0),
             recovered_ms: AtomicI64::new(i64::MIN),
@@ -235,6 +237,15 @@ impl DirState {
     /// Returns the total size of the reads that could not be served from the page cache without blocking.
     pub fn cold_read_bytes(&self) -> u64 {
         self.cold_read_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether the controller has isolated the directory, so that new logs avoid it.
+    pub fn set_impaired(&self, is_impaired: bool) {
+        self.is_impaired.store(is_impaired, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_impaired(&self) -> bool {
+        self.is_impaired.load(Ordering::Relaxed)
     }
 
     /// Notes that a follower's append has failed for lack of space.

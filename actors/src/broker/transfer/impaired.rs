@@ -50,6 +50,7 @@ fn update(
     for directory in arguments.logs.directories() {
         let (id, dir) = (directory.id(), directory.path().display());
         let found = impaired_disks::of_directory(image, arguments.node_id, id);
+        directory.set_impaired(found.is_some());
         match (impaired.remove(&id), found) {
             (before, Some(now)) if before != found => tracing::warn!(
                 %dir,

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use odeon_kernel::clock::timeout;
 use odeon_kernel::{SharedClock, Waiter, Watch};
 use odeon_mesh::MAX_MESSAGE_BYTES;
-use odeon_metadata::MetadataImage;
+use odeon_metadata::{MetadataImage, PartitionImage};
 use odeon_model::NodeId;
 
 use super::{BEGIN, BEGIN_WITHOUT_EPOCHS, CANCEL, Key, Leadership};
 use crate::broker::BrokerArguments;
+use crate::impaired_disks::{self, Impairment};
 use crate::partition::{PartitionView, Route, RoutingTable};
 
 /// How long a leader waits for its followers before an election fails.
@@ -63,13 +64,30 @@ pub(in crate::broker) async fn prepare_stop(arguments: &BrokerArguments) {
     for key in keys {
         waits.push(leaders.hold(&arguments.routing, (key, 0), STOP_CATCH_UP_TIME));
     }
-    let partitions = join_all(waits).await.into_iter().flatten().count();
+    let (node, mut images) = (arguments.node_id, arguments.image.clone());
+    let recall = images.wait_for(move |image| !lacks_slow_replica(image, node));
+    let recall = timeout(&*arguments.clock, STOP_CATCH_UP_TIME, recall);
+    let (behind, _) = join(join_all(waits), recall).await;
+    let partitions = behind.into_iter().flatten().count();
     if partitions > 0 {
         tracing::warn!(
             partitions,
             "broker stops before its followers have caught up; the latest acks=1 writes may be lost"
         );
     }
+}
+
+/// Whether a live replica on a slow disk is outside an ISR that depends on `node`.
+fn lacks_slow_replica(image: &MetadataImage, node: NodeId) -> bool {
+    let lacks = |one: &PartitionImage| {
+        let impairment = |id| impaired_disks::of_replica(image, one, id);
+        let mut absent = one.replicas.iter().filter(|id| !one.isr.contains(id));
+        one.isr.contains(&node)
+            && impairment(node).is_none()
+            && absent.any(|id| image.is_active(*id) && impairment(*id) == Some(Impairment::Slow))
+    };
+    impaired_disks::exist(image)
+        && image.topics().any(|topic| topic.partitions.values().any(|one| lacks(one)))
 }
 
 impl Leaders {

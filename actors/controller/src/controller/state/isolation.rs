@@ -71,6 +71,11 @@ impl Disks {
             }
         }
         self.well_since = well_since;
+        for broker in image.brokers() {
+            if !marks.is_empty() && self.of(broker).is_some_and(|one| one.is_stopping) {
+                marks.insert(broker.id.to_string(), "stopping".to_owned());
+            }
+        }
         marks
     }
 }

@@ -46,14 +46,13 @@ pub(super) fn candidates<'a>(
     is_tiered: bool,
 ) -> Vec<Candidate<'a>> {
     let restrictions = Restrictions::of_brokers(image, statics);
-    let is_impaired = |id, dir| impaired_disks::of_directory(image, id, dir).is_some();
     let fitness = |broker: &BrokerImage| match &broker.id {
         id if restrictions.decommissioned.contains(id) => Fitness::Decommissioned,
         _ if !broker.is_active() => Fitness::Fenced,
         id if is_tiered && restrictions.without_store.contains(id) => Fitness::WithoutStore,
         id if restrictions.failing_to_copy.contains(id) => Fitness::FailingToCopy,
         id if restrictions.drained.contains(id) => Fitness::Drained,
-        id if broker.log_dirs.iter().all(|dir| is_impaired(*id, *dir)) => Fitness::Impaired,
+        _ if impaired_disks::covers(image, broker) => Fitness::Impaired,
         _ => Fitness::Ready,
     };
     let all = image.brokers().map(|broker| Candidate {

@@ -14,8 +14,10 @@ enum Disk {
     Full,
     /// Its broker has an older release.
     Unreported,
+    /// Its broker is about to stop.
+    Stopping,
 }
-use Disk::{Full, Slow, Unreported, Well};
+use Disk::{Full, Slow, Stopping, Unreported, Well};
 
 /// Lets time pass, sends a heartbeat of each broker from 1 on, and runs a review.
 fn review(cluster: &mut Cluster, seconds: u64, disks: &[Disk]) {
@@ -25,7 +27,8 @@ fn review(cluster: &mut Cluster, seconds: u64, disks: &[Disk]) {
         let mut probes = Probes::default();
         (0..8).for_each(|_| probes.add(Probe { time, bytes_per_second: 0, is_full: disk == Full }));
         let directories = vec![probes.report(cluster.image.broker(id).unwrap().log_dirs[0])];
-        let disks = (disk != Unreported).then_some(DiskReports { min_insync: 1, directories });
+        let reports = DiskReports { min_insync: 1, is_stopping: disk == Stopping, directories };
+        let disks = (disk != Unreported).then_some(reports);
         cluster.heartbeat(BrokerHeartbeat { disks, ..cluster.beat(id) }).unwrap();
     }
     cluster.decide(|d, draft, now| d.review_disks(draft, now));
@@ -77,13 +80,17 @@ fn a_slow_leader_is_replaced_at_its_own_request_and_is_not_elected_again() {
 }
 
 #[test]
-fn a_new_partition_needs_a_slow_disk_only_after_another_replica_has_failed() {
+fn a_new_partition_needs_a_slow_disk_only_when_another_replica_stops() {
     let cluster = &mut reviewed(&[1], [Well, Well, Slow]);
     cluster.create_on("new", &[3, 1, 2]);
     assert_eq!(cluster.partition("new"), (1, 0, vec![1, 2]));
     let stays_out = |cluster: &Cluster| {
         is_isolated(&cluster.image, cluster.image.partition("new", 0).unwrap(), 3, 1)
     };
+    assert!(stays_out(cluster));
+    review(cluster, 1, &[Well, Stopping, Slow]);
+    assert!(!stays_out(cluster));
+    review(cluster, 1, &[Well, Well, Slow]);
     assert!(stays_out(cluster));
     cluster.heartbeat(BrokerHeartbeat { want_shutdown: true, ..cluster.beat(2) }).unwrap();
     assert!(!stays_out(cluster));

@@ -49,7 +49,7 @@ struct Follower {
     report: Report,
     /// When it last had everything the leader had.
     caught_up_at: Duration,
-    /// The log end at its last report, and when that came.
+    /// The log end at its last report, and when that came. For a recalled follower, it stays until it is reached.
     last_report: (Offset, Duration),
     /// Whether its node has stopped fetching since that report.
     is_unreachable: bool,
@@ -263,8 +263,14 @@ impl Replicas {
             // at its previous report, so it was caught up as of then.
             caught_up_at = caught_up_at.max(known.last_report.1);
         }
-        let follower =
-            Follower { report, caught_up_at, last_report: (log_end, now), is_unreachable: false };
+        // A sync on a slow disk can take several reports.
+        let last_report = match before {
+            Some(known) if self.recalled.contains(&id) && position < known.last_report.0 => {
+                known.last_report
+            }
+            _ => (log_end, now),
+        };
+        let follower = Follower { report, caught_up_at, last_report, is_unreachable: false };
         match self.followers.get_mut(&id) {
             Some(known) => **known = follower,
             None => drop(self.followers.insert(id, Box::new(follower))),
@@ -523,11 +529,13 @@ impl Replicas {
             return;
         }
         let close = self.followers.iter().find(|(id, follower)| {
+            let is_recalled = self.recalled.contains(id);
+            let max_lag = if is_recalled { JOIN_TIME } else { JOIN_TIME / 2 };
             !self.isr.contains(id)
-                && (self.recalled.contains(id) || is_reassigning && !changes.removing.contains(id))
+                && (is_recalled || is_reassigning && !changes.removing.contains(id))
                 && position(&follower.report, check.durability) < check.high_watermark
                 && follower.caught_up_at > self.since
-                && age(follower.caught_up_at) <= JOIN_TIME / 2
+                && age(follower.caught_up_at) <= max_lag
         });
         if let Some((id, _)) = close {
             (self.joining, self.joining_since) = (Some(*id), Some(check.now));

@@ -431,6 +431,21 @@ fn a_leader_that_commits_alone_waits_for_a_recalled_impaired_follower() {
 }
 
 #[test]
+fn a_recalled_impaired_follower_joins_although_it_is_always_several_reports_behind() {
+    let rules = rules(1, Durability::PageCache);
+    let mut state = LeaderState::new(replicas(&[1, 2], &[1]), rules, begins(10, 10, 10));
+    state.set_recalled(vec![2]);
+    let mut now = NOW + 2 * LAG;
+    assert!((11..20).any(|end| {
+        now += Duration::from_millis(200);
+        state.written(end, now);
+        state.report(2, at(end - 3, end - 3), now);
+        answered(&mut state);
+        wanted(&mut state, now, |_, _| true).is_some()
+    }));
+}
+
+#[test]
 fn a_leader_with_a_full_disk_resigns_if_enough_others_are_in_sync() {
     let mut state = three(Durability::Fsync, &[1, 2, 3]);
     state.report(2, at(0, 0), NOW);
