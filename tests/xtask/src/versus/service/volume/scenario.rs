@@ -173,6 +173,7 @@ fn slow_disks(service: &Service<'_>, cluster: &Cluster) -> Result<usize> {
     // The command also fails for a cluster that is only degraded.
     let output = health.output()?;
     let report: serde_json::Value = serde_json::from_slice(&output.stdout)?;
-    let problems = report["problems"].as_array().ok_or(format!("{health:?} printed {report}"))?;
+    let problems = report["problems"].as_array().filter(|_| report["error"].is_null());
+    let problems = problems.ok_or(format!("{health:?} printed {report}"))?;
     Ok(problems.iter().filter(|problem| problem.to_string().contains("has a slow disk")).count())
 }
