@@ -1,9 +1,11 @@
 //! Directed tests of three nodes, of which one has a slow or a full disk.
 
+use std::path::Path;
 use std::time::Duration;
 
 use odeon_actors::impaired_disks::{self, ISOLATION_ENABLE};
 use odeon_kernel::sim::DiskSpeed;
+use odeon_kernel::spawn;
 use odeon_metadata::PartitionImage;
 use odeon_model::NodeId;
 use odeon_tests::cluster::TestTopic;
@@ -138,6 +140,45 @@ fn a_slow_replica_is_in_the_isr_while_it_is_needed_or_isolation_is_off() {
         assert!(within(&cluster, 5, || is_in_sync(&cluster, "orders")).await);
         assert!(throughout(&cluster, 2, || !is_marked(&cluster)).await);
         assert_eq!(orders.fetch(0, 0).await, ["before", "after"]);
+    });
+}
+
+#[test]
+fn a_slow_replica_rejoins_the_isr_before_a_healthy_node_stops() {
+    simulate(builder(), |cluster| async move {
+        cluster.create_topic("orders", 3, 3).await;
+        let slow = slow_down_one(&cluster);
+        // One of the two is the active controller.
+        for healthy in [slow % 3 + 1, (slow + 1) % 3 + 1] {
+            assert!(within(&cluster, 15, || lacks_only(&cluster, "orders", slow)).await);
+            assert!(throughout(&cluster, 1, || lacks_only(&cluster, "orders", slow)).await);
+            let stopping = cluster.clone();
+            let stop = spawn(async move { stopping.stop(healthy).await });
+            let is_replaced = || {
+                assert!(all(&cluster, "orders", |one| one.isr.len() >= 2));
+                lacks_only(&cluster, "orders", healthy)
+            };
+            // An ISR can shrink and grow within milliseconds. After 5 s, the node would stop without the replica.
+            let (interval, limit) = (Duration::from_millis(1), Duration::from_secs(4));
+            assert!(poll_every(&cluster.clock(), interval, limit, is_replaced).await);
+            stop.await.unwrap();
+            cluster.restart(healthy).await;
+        }
+    });
+}
+
+#[test]
+fn new_logs_avoid_an_isolated_directory_and_stay_in_sync() {
+    simulate(builder().set("log.dirs", "/data,/more"), |cluster| async move {
+        let slow = slow_down_one(&cluster);
+        assert!(within(&cluster, 15, || is_marked(&cluster)).await);
+        assert!(report(&cluster, slow).await.contains("has a slow disk"));
+        cluster.create_topic("orders", 2, 3).await;
+        assert!(throughout(&cluster, 2, || is_in_sync(&cluster, "orders")).await);
+        for partition in 0..2 {
+            let log = cluster.log(slow, "orders", partition).unwrap();
+            assert_eq!(log.directory().path(), Path::new("/more"));
+        }
     });
 }
 
