@@ -168,7 +168,7 @@ impl DirState {
         }
     }
 
-    /// Returns whether the disk is saturated, so that all but the smallest appends are written only to their segments.
+    /// Returns whether the disk is saturated, so that all but small appends are written only to their segments.
     pub fn bypasses_journal(&self) -> bool {
         self.is_direct.load(Ordering::Relaxed)
     }

@@ -6,7 +6,7 @@
 //! coordination.
 //!
 //! ```text
-//! Journal --saturated for 0.5 s--> Direct --for 3 s, not saturated or at a rate that the journal carries--> Journal
+//! journal --saturated--> direct --at a rate that the journal carries, or with spare capacity--> journal
 //! ```
 
 use std::time::Duration;
@@ -15,24 +15,28 @@ use std::time::Duration;
 mod tests;
 
 /// The minimum length of a measurement.
-const WINDOW: Duration = Duration::from_millis(500);
+const WINDOW: Duration = Duration::from_secs(1);
 /// A disk under group commit is always busy, so only a sync that takes this long is a sign of a queue.
 const LONG_SYNC: Duration = Duration::from_millis(10);
 /// A disk is saturated if long syncs are in flight for this share of a window.
-const SATURATED_SHARE: f64 = 0.85;
+const SATURATED_SHARE: f64 = 0.45;
 /// It has spare capacity below this share.
-const SPARE_SHARE: f64 = 0.25;
+const SPARE_SHARE: f64 = 0.2;
 /// The journal is used again below this share of the disk's bandwidth, which leaves a margin to a half.
-const JOURNAL_SHARE: f64 = 0.35;
-/// How long a reason to use the journal again must last.
+const JOURNAL_SHARE: f64 = 0.4;
+/// How long a reason to use the journal again must last, and the first backoff.
 const HOLD: Duration = Duration::from_secs(3);
-/// How long direct syncs are not tried again on a saturated disk if they were slower than the journal.
-const RETRY_AFTER: Duration = Duration::from_secs(600);
+/// A saturation this soon after a return to the journal quadruples the backoff.
+const RELAPSE: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
 /// A sync of more bytes bypasses the journal, because writing them twice takes more CPU time than another fsync.
 const ENTRY_BYTES_MAX: u64 = 128 << 10;
-/// The same limit on a saturated disk. A direct sync rewrites a page and an inode, so a smaller one saves no bandwidth.
-const SATURATED_ENTRY_BYTES_MAX: u64 = 12 << 10;
+/// The same limit on a saturated disk. Smaller direct syncs would use up a volume's operations before its bandwidth.
+const SATURATED_ENTRY_BYTES_MAX: u64 = 30 << 10;
+/// A log with more unsynced bytes waits for its early sync before it leaves the journal. If all logs wrote theirs at
+/// the switch, they would stall the disk.
+const SWITCH_BYTES_MAX: u64 = 384 << 10;
 
 /// The syncs that have ended since `began`.
 #[derive(Debug, Default)]
@@ -44,24 +48,25 @@ struct Window {
     queued_until: Duration,
 }
 
-/// Rates are the bytes that reach the disk in a second.
-#[derive(Debug, Clone, Copy, Default)]
-enum Mode {
-    #[default]
-    Journal,
-    /// `bandwidth` is the highest rate since the switch.
-    Direct { bandwidth: f64 },
-    /// The journal again. If the disk stays saturated, a limit of operations held direct syncs at `direct_rate`.
-    Returned { direct_rate: f64, at: Duration },
+/// What has been measured since the switch to direct syncs.
+#[derive(Debug, Default)]
+struct Direct {
+    /// The bytes that reach the disk in a second, as a moving average, and the highest value of that.
+    rate: f64,
+    bandwidth: f64,
+    low_rate_for: Duration,
+    spare_for: Duration,
 }
 
 /// The write path of one log directory.
 #[derive(Debug, Default)]
 pub(crate) struct WritePath {
-    mode: Mode,
+    direct: Option<Direct>,
     window: Window,
-    /// How long the reason to leave the mode has lasted.
-    held: Duration,
+    /// The time before the other path is tried without evidence that it is better.
+    backoff: Duration,
+    /// When direct syncs may be used again.
+    retry_at: Duration,
     switches: u64,
 }
 
@@ -86,39 +91,34 @@ impl WritePath {
     }
 
     fn decide(&mut self, share: f64, rate: f64, length: Duration, now: Duration) {
-        let was_direct = self.is_direct();
         let is_saturated = share >= SATURATED_SHARE;
-        self.mode = match self.mode {
-            Mode::Journal if is_saturated => Mode::Direct { bandwidth: rate },
-            Mode::Journal => Mode::Journal,
-            Mode::Direct { bandwidth } => {
-                match self.holds(share < SPARE_SHARE || rate < JOURNAL_SHARE * bandwidth, length) {
-                    true if is_saturated => Mode::Returned { direct_rate: rate, at: now },
-                    true => Mode::Journal,
-                    false => Mode::Direct { bandwidth: bandwidth.max(rate) },
-                }
+        let Some(direct) = &mut self.direct else {
+            if !is_saturated {
+                self.retry_at = self.retry_at.min(now);
+            } else if now >= self.retry_at {
+                let factor = if now < self.retry_at + RELAPSE { 4 } else { 0 };
+                self.backoff = (self.backoff * factor).clamp(HOLD, MAX_BACKOFF);
+                self.direct = Some(Direct { rate, bandwidth: rate, ..Direct::default() });
+                self.switches += 1;
             }
-            Mode::Returned { direct_rate, at } => {
-                let is_outdated = !is_saturated || rate / 2.0 < direct_rate;
-                match self.holds(is_outdated || now >= at + RETRY_AFTER, length) {
-                    true => Mode::Journal,
-                    false => self.mode,
-                }
-            }
+            return;
         };
-        self.switches += u64::from(self.is_direct() != was_direct);
+        let lasting = |holds, so_far| if holds { so_far + length } else { Duration::ZERO };
+        direct.rate = f64::midpoint(direct.rate, rate);
+        direct.bandwidth = direct.bandwidth.max(direct.rate);
+        direct.low_rate_for = lasting(rate < JOURNAL_SHARE * direct.bandwidth, direct.low_rate_for);
+        direct.spare_for = lasting(share < SPARE_SHARE, direct.spare_for);
+        if direct.low_rate_for >= HOLD || direct.spare_for >= self.backoff {
+            // A disk that is saturated at a low rate lacks operations, of which the journal needs fewer.
+            self.retry_at = if is_saturated { now + self.backoff } else { now };
+            self.direct = None;
+            self.switches += 1;
+        }
     }
 
-    /// Returns true once `condition` has been true in consecutive windows for [`HOLD`], and then starts again.
-    fn holds(&mut self, condition: bool, length: Duration) -> bool {
-        let held = if condition { self.held + length } else { Duration::ZERO };
-        self.held = if held < HOLD { held } else { Duration::ZERO };
-        held >= HOLD
-    }
-
-    /// Returns whether all but the smallest appends bypass the journal.
+    /// Returns whether all but small appends bypass the journal.
     pub(crate) fn is_direct(&self) -> bool {
-        matches!(self.mode, Mode::Direct { .. })
+        self.direct.is_some()
     }
 
     pub(crate) fn switches(&self) -> u64 {
@@ -126,7 +126,10 @@ impl WritePath {
     }
 }
 
-/// Returns the size of the largest sync that uses the journal.
-pub(crate) fn entry_bytes_max(is_direct: bool) -> u64 {
-    if is_direct { SATURATED_ENTRY_BYTES_MAX } else { ENTRY_BYTES_MAX }
+/// Returns the size of the largest sync that uses the journal, for a log whose segments have `dirty_bytes` unsynced.
+pub(crate) fn entry_bytes_max(is_direct: bool, dirty_bytes: u64) -> u64 {
+    match is_direct && dirty_bytes <= SWITCH_BYTES_MAX {
+        true => SATURATED_ENTRY_BYTES_MAX,
+        false => ENTRY_BYTES_MAX,
+    }
 }

@@ -55,8 +55,9 @@ impl Shared {
     ) {
         let earlier = core.append_copy.take();
         let dir = &read(&self.home).dir;
+        let dirty_bytes = self.dirty_bytes.load(Ordering::Relaxed);
         if config.sync != SyncMode::Durable
-            || core.unsynced.size_bytes > entry_bytes_max(dir.bypasses_journal())
+            || core.unsynced.size_bytes > entry_bytes_max(dir.bypasses_journal(), dirty_bytes)
             || !dir.journal.is_in_use()
         {
             return;

@@ -322,5 +322,6 @@ impl Log {
         // Remaining handles to the log must not keep its disk space in use.
         let segments = self.shared.segments();
         segments.iter().for_each(|segment| segment.close());
+        core.deletions.iter().for_each(|deletion| deletion.segment.close());
     }
 }

@@ -38,7 +38,8 @@ fn empty_if_unused(file: &File) -> io::Result<()> {
 #[expect(unsafe_code, reason = "rustix has no binding for leases")]
 fn is_only_descriptor(file: &File) -> bool {
     // SAFETY: these commands take an integer, and the descriptor is open.
-    let set = |command, value: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, value) == 0 };
+    let set =
+        |command, value: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, value) == 0 };
     // The default signal for a broken lease would end the process.
     set(SET_SIGNAL, libc::SIGURG)
         && set(libc::F_SETLEASE, libc::F_WRLCK)
@@ -47,6 +48,8 @@ fn is_only_descriptor(file: &File) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::OpenOptionsExt;
+
     use super::*;
 
     #[test]
@@ -57,15 +60,15 @@ mod tests {
         File::create(&path).unwrap().set_len(len).unwrap();
         fs::hard_link(&path, &link).unwrap();
         remove_file(&path).unwrap();
-        let reader = File::options().read(true).write(true).open(&link).unwrap();
+        let reader = File::open(&link).unwrap();
         remove_file(&link).unwrap();
         assert!(!path.exists() && !link.exists());
         assert_eq!(reader.metadata().unwrap().len(), len);
 
-        // Some file systems have no leases.
-        if is_only_descriptor(&reader) {
-            empty_if_unused(&reader).unwrap();
-            assert_eq!(reader.metadata().unwrap().len(), 0);
-        }
+        // This kind of descriptor shows the size without being a reader.
+        File::create(&path).unwrap().set_len(len).unwrap();
+        let handle = File::options().read(true).custom_flags(libc::O_PATH).open(&path).unwrap();
+        remove_file(&path).unwrap();
+        assert_eq!(handle.metadata().unwrap().len(), 0);
     }
 }

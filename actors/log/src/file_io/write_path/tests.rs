@@ -21,9 +21,8 @@ impl Volume {
     fn offer(&mut self, rate: u64, seconds: u64) -> (bool, u64) {
         let end = self.now + Duration::from_secs(seconds);
         while self.now < end {
-            // Direct syncs of many logs use up the operations at any rate.
             let (written, is_queued) = match self.path.is_direct() {
-                true => (rate.min(self.direct_rate), true),
+                true => (rate.min(self.direct_rate), rate >= self.direct_rate),
                 false => (100.min(2 * rate), 2 * rate >= 100),
             };
             let ms = if is_queued { 20 + self.rng.below(200) } else { 5 + self.rng.below(5) };
@@ -36,40 +35,50 @@ impl Volume {
 }
 
 #[test]
-fn a_steady_load_switches_once_if_it_needs_half_of_the_bandwidth_and_otherwise_never() {
-    for rate in 1..150 {
-        let expected = (rate >= 50, u64::from(rate >= 50));
-        assert_eq!(Volume::new(100, rate).offer(rate, 60), expected, "{rate} MB/s");
+fn a_steady_load_settles_on_direct_syncs_only_if_it_needs_half_of_the_bandwidth() {
+    for rate in (5..150).step_by(5) {
+        let mut volume = Volume::new(100, rate);
+        let (is_direct, switches) = volume.offer(rate, 300);
+        assert_eq!(is_direct, rate >= 50, "{rate} MB/s");
+        assert!(switches <= if (50..100).contains(&rate) { 9 } else { 1 }, "{rate}: {switches}");
+        assert_eq!(volume.offer(rate, 500), (is_direct, switches), "{rate} MB/s");
     }
 }
 
 #[test]
-fn the_journal_returns_after_each_flood_but_not_in_a_short_pause() {
+fn each_flood_uses_direct_syncs_and_the_journal_returns_only_in_a_long_pause() {
     for seed in 0..20 {
         let mut volume = Volume::new(100, seed);
-        for flood in 0..3 {
-            assert_eq!(volume.offer(200, 2), (true, 2 * flood + 1));
-            volume.offer(1, 2);
-            assert_eq!(volume.offer(200, 2), (true, 2 * flood + 1));
-            assert_eq!(volume.offer(20, 10), (false, 2 * flood + 2));
+        for pause in 1..=8 {
+            assert!(volume.offer(200, 3).0, "seed {seed}, before {pause} s");
+            let (is_direct, _) = volume.offer(20, pause);
+            assert!((3..5).contains(&pause) || is_direct == (pause < 3), "seed {seed}, {pause} s");
         }
     }
 }
 
 #[test]
-fn direct_syncs_that_are_slower_than_the_journal_are_tried_every_ten_minutes() {
+fn direct_syncs_that_are_slower_than_the_journal_are_tried_ever_more_rarely() {
     let mut volume = Volume::new(10, 0);
-    assert_eq!(volume.offer(200, 590), (false, 2));
-    assert_eq!(volume.offer(200, 60), (false, 4));
+    assert_eq!(volume.offer(200, 800), (false, 10));
+    assert_eq!(volume.offer(200, 600), (false, 12));
+}
+
+#[test]
+fn the_journal_returns_after_one_stall_under_a_light_load() {
+    let mut volume = Volume::new(100, 0);
+    volume.now += WINDOW;
+    volume.path.note(Duration::ZERO, volume.now, 1);
+    assert_eq!(volume.offer(20, 4), (false, 2));
 }
 
 #[test]
 fn concurrent_syncs_count_their_time_once() {
     let (mut path, ms) = (WritePath::default(), Duration::from_millis);
     (0..48).for_each(|_| path.note(ms(0), ms(100), 1));
-    path.note(ms(499), ms(500), 1);
+    path.note(ms(999), ms(1_000), 1);
     assert!(!path.is_direct());
-    path.note(ms(980), ms(990), 1);
-    path.note(ms(500), ms(1_000), 1);
+    path.note(ms(1_980), ms(1_990), 1);
+    path.note(ms(1_000), ms(2_000), 1);
     assert!(path.is_direct());
 }

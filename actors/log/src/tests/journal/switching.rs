@@ -6,8 +6,8 @@ use odeon_kernel::sim::{Bug, plant};
 
 use super::*;
 
-/// It bypasses the journal only on a saturated disk, and is small enough for a tail in memory.
-const MEDIUM_BYTES: usize = 13_000;
+/// It bypasses the journal only on a saturated disk.
+const MEDIUM_BYTES: usize = 31_000;
 
 struct Switching {
     node: Node,
@@ -55,7 +55,7 @@ impl Switching {
 
     fn switch_and_return(&mut self) -> Result<()> {
         let dir = self.node.dir();
-        self.sync_ms.store(250, Ordering::Relaxed);
+        self.sync_ms.store(500, Ordering::Relaxed);
         for _ in 0..2 {
             assert_eq!(self.round(MEDIUM_BYTES)?, [true; 3]);
         }
