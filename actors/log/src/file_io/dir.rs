@@ -72,7 +72,7 @@ pub struct DirState {
     has_rejected_copy: AtomicBool,
     is_impaired: AtomicBool,
     pub(crate) appended_bytes: AtomicU64,
-    pub(crate) cold_read_bytes: AtomicU64,
+    cold_read_bytes: AtomicU64,
     /// When the cluster was last recovered, in milliseconds since 1970; `i64::MIN` if never.
     pub(crate) recovered_ms: AtomicI64,
     disk: SharedDisk,
@@ -183,6 +183,15 @@ impl DirState {
         let mut path = lock(&self.write_path);
         path.note(began, ended, bytes);
         self.is_direct.store(path.is_direct(), Ordering::Relaxed);
+    }
+
+    /// Records a read on the blocking pool. Returns how long a consumer pauses after it.
+    pub(crate) fn note_read(&self, began: Duration, ended: Duration, bytes: u64) -> Duration {
+        self.cold_read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let mut path = lock(&self.write_path);
+        let pause = path.note_read(began, ended, bytes);
+        self.is_direct.store(path.is_direct(), Ordering::Relaxed);
+        pause
     }
 
     /// Returns the tracker of the directory's slow writes.

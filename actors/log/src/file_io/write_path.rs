@@ -8,6 +8,9 @@
 //! ```text
 //! journal --saturated--> direct --at a rate that the journal carries, or with spare capacity--> journal
 //! ```
+//!
+//! A sync waits several times in the disk's queue, which a reader's readahead keeps full. On a saturated disk, consumers
+//! therefore pause after their cold reads.
 
 use std::time::Duration;
 
@@ -38,11 +41,18 @@ const SATURATED_ENTRY_BYTES_MAX: u64 = 30 << 10;
 /// the switch, they would stall the disk.
 const SWITCH_BYTES_MAX: u64 = 384 << 10;
 
-/// The syncs that have ended since `began`.
+/// A faster read has not waited for the disk.
+const COLD_READ: Duration = Duration::from_millis(2);
+/// Once writes take half of the bandwidth, a consumer pauses for this multiple of its read's time.
+const READ_PAUSE_FACTOR: f64 = 2.0;
+const MAX_READ_PAUSE: Duration = Duration::from_millis(250);
+
+/// The syncs and cold reads that have ended since `began`.
 #[derive(Debug, Default)]
 struct Window {
     began: Duration,
-    bytes: u64,
+    written_bytes: u64,
+    read_bytes: u64,
     /// The time for which a long sync was in flight, counted up to `queued_until`.
     queued: Duration,
     queued_until: Duration,
@@ -51,9 +61,13 @@ struct Window {
 /// What has been measured since the switch to direct syncs.
 #[derive(Debug, Default)]
 struct Direct {
-    /// The bytes that reach the disk in a second, as a moving average, and the highest value of that.
+    /// Moving averages of the bytes a second that the disk writes, and that it reads or writes.
+    write_rate: f64,
     rate: f64,
+    /// The highest `rate`.
     bandwidth: f64,
+    /// All consumers pause together, so that their share does not grow with their number.
+    reads_resume_at: Duration,
     low_rate_for: Duration,
     spare_for: Duration,
 }
@@ -74,23 +88,43 @@ impl WritePath {
     /// Records a commit of the journal or a sync of a log.
     pub(crate) fn note(&mut self, began: Duration, ended: Duration, bytes: u64) {
         let window = &mut self.window;
-        window.bytes += bytes;
+        window.written_bytes += bytes;
         if ended >= began + LONG_SYNC {
             // Syncs overlap. An earlier, shorter one must not hide the start of this one.
             let added = window.queued + ended.saturating_sub(began.max(window.queued_until));
             window.queued = added.max(ended.saturating_sub(began.max(window.began)));
             window.queued_until = window.queued_until.max(ended);
         }
-        let length = ended.saturating_sub(window.began);
-        if length >= WINDOW {
-            let share = window.queued.div_duration_f64(length);
-            let rate = window.bytes as f64 / length.as_secs_f64();
-            *window = Window { began: ended, queued_until: ended, ..Window::default() };
-            self.decide(share, rate, length, ended);
+        if ended >= window.began + WINDOW {
+            self.decide(ended);
         }
     }
 
-    fn decide(&mut self, share: f64, rate: f64, length: Duration, now: Duration) {
+    /// Records a read that may have missed the page cache. Returns how long a consumer pauses after it.
+    pub(crate) fn note_read(&mut self, began: Duration, ended: Duration, bytes: u64) -> Duration {
+        let took = ended.saturating_sub(began);
+        if took < COLD_READ {
+            return Duration::ZERO;
+        }
+        self.window.read_bytes += bytes;
+        // Without writes, no sync would end the window.
+        self.note(ended, ended, 0);
+        self.direct.as_mut().map_or(Duration::ZERO, |direct| {
+            let load = (2.0 * direct.write_rate / direct.bandwidth.max(1.0)).min(1.0);
+            let pause = took.mul_f64(READ_PAUSE_FACTOR * load).min(MAX_READ_PAUSE);
+            direct.reads_resume_at = direct.reads_resume_at.max(ended + pause);
+            direct.reads_resume_at - ended
+        })
+    }
+
+    /// Ends the window.
+    fn decide(&mut self, now: Duration) {
+        let next = Window { began: now, queued_until: now, ..Window::default() };
+        let window = std::mem::replace(&mut self.window, next);
+        let length = now - window.began;
+        let share = window.queued.div_duration_f64(length);
+        let write_rate = window.written_bytes as f64 / length.as_secs_f64();
+        let rate = write_rate + window.read_bytes as f64 / length.as_secs_f64();
         let is_saturated = share >= SATURATED_SHARE;
         let Some(direct) = &mut self.direct else {
             if !is_saturated {
@@ -98,12 +132,14 @@ impl WritePath {
             } else if now >= self.retry_at {
                 let factor = if now < self.retry_at + RELAPSE { 4 } else { 0 };
                 self.backoff = (self.backoff * factor).clamp(HOLD, MAX_BACKOFF);
-                self.direct = Some(Direct { rate, bandwidth: rate, ..Direct::default() });
+                self.direct =
+                    Some(Direct { write_rate, rate, bandwidth: rate, ..Direct::default() });
                 self.switches += 1;
             }
             return;
         };
         let lasting = |holds, so_far| if holds { so_far + length } else { Duration::ZERO };
+        direct.write_rate = f64::midpoint(direct.write_rate, write_rate);
         direct.rate = f64::midpoint(direct.rate, rate);
         direct.bandwidth = direct.bandwidth.max(direct.rate);
         direct.low_rate_for = lasting(rate < JOURNAL_SHARE * direct.bandwidth, direct.low_rate_for);

@@ -6,6 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::Blocking;
@@ -116,12 +117,31 @@ impl LogReader {
         if let Some(read) = self.read_cached(offset, max_bytes, upper_bound, min_one_batch)? {
             return Ok(read);
         }
+        Ok(self.read_cold(blocking, (offset, max_bytes), upper_bound, min_one_batch).await?.0)
+    }
+
+    /// As [`LogReader::read`], on the blocking pool. Also returns how long a consumer should then pause, so that a
+    /// saturated disk keeps up with its writes. Cancel safe.
+    ///
+    /// # Errors
+    /// As [`LogReader::read`].
+    pub async fn read_cold(
+        &self,
+        blocking: Blocking,
+        (offset, max_bytes): (Offset, usize),
+        upper_bound: Offset,
+        min_one_batch: bool,
+    ) -> Result<(LogRead, Duration)> {
         Buffer::provide(max_bytes);
         let reader = self.clone();
-        let cold = move || reader.read(offset, max_bytes, upper_bound, min_one_batch);
-        let read = blocking.run(cold).await?;
-        self.shared.dir().cold_read_bytes.fetch_add(read.records.len() as u64, Ordering::Relaxed);
-        Ok(read)
+        let cold = move || {
+            let (clock, dir) = (&reader.shared.clock, reader.shared.dir());
+            let began = clock.monotonic();
+            let read = reader.read(offset, max_bytes, upper_bound, min_one_batch)?;
+            let pause = dir.note_read(began, clock.monotonic(), read.records.len() as u64);
+            Ok((read, pause))
+        };
+        blocking.run(cold).await
     }
 
     pub(super) fn read_from(&self, wanted: ReadRequest, from: Source) -> Result<Option<LogRead>> {

@@ -267,8 +267,12 @@ async fn read_batches(
             Some(read) => read,
             None => {
                 let read =
-                    reader.read_aside(gateway.node.blocking, (offset, max_bytes), bound, false);
-                gateway.read_cold(read).await?
+                    reader.read_cold(gateway.node.blocking, (offset, max_bytes), bound, false);
+                let (read, pause) = gateway.read_cold(read).await?;
+                if !pause.is_zero() {
+                    gateway.node.clock.sleep(pause).await;
+                }
+                read
             }
         };
         if let Some(bytes) = read.too_large_bytes.filter(|_| range.at_least_one) {
