@@ -9,8 +9,8 @@
 //! journal --saturated--> direct --at a rate that the journal carries, or with spare capacity--> journal
 //! ```
 //!
-//! A sync waits several times in the disk's queue, which a reader's readahead keeps full. On a saturated disk, consumers
-//! therefore pause after their cold reads.
+//! A sync waits several times in the disk's queue, which a reader's readahead keeps full. On a saturated disk,
+//! consumers therefore pause after their cold reads.
 
 use std::time::Duration;
 

@@ -180,7 +180,7 @@ fn every_key_has_a_valid_default_and_a_sentence() {
         assert!(keys.is_sorted_by(|a, b| a.name < b.name));
     }
     assert!(broker_configs().is_sorted_by(|a, b| a.name < b.name));
-    assert_eq!((topic_configs().len(), broker_configs().len()), (54, 458));
+    assert_eq!((topic_configs().len(), broker_configs().len()), (54, 459));
     assert_eq!(group_configs().len(), 31);
 }
 

@@ -14,7 +14,8 @@ use odeon_kernel::locks::lock;
 
 use super::Folder;
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
 
 /// What the successive handles of one file share.

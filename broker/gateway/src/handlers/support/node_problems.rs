@@ -72,15 +72,20 @@ fn of_disks(gateway: &GatewayState) -> Vec<Value> {
             continue;
         };
         let (cause, remedy) = match impairment {
-            Impairment::Slow => {
-                ("syncs have taken far longer than on the other nodes", "Repair the disk")
-            }
-            Impairment::Full => ("followers have had no space for records", "Free some space"),
+            Impairment::Slow => (
+                "syncs have taken far longer than on the other nodes",
+                format!(
+                    "Its replicas leave each ISR that has enough other members. Repair the disk; they return when \
+                     it has been fast for 30 s. `{ISOLATION_ENABLE}=false` makes writes wait for them."
+                ),
+            ),
+            Impairment::Full => (
+                "followers have had no space for records",
+                "Its replicas leave each ISR that has enough other members. Writes with acks=all to its other \
+                 partitions fail. Free some space; the replicas return about 10 s later."
+                    .to_owned(),
+            ),
         };
-        let remedy = format!(
-            "Its replicas lead and stay in the ISRs only where they are needed. {remedy}, and they return by \
-             themselves. `{ISOLATION_ENABLE}=false` makes writes wait for them."
-        );
         // The signature is unique, so that clients merge no two disks into one problem.
         let signature = format!(
             "has a {} disk at {} (id {})",
