@@ -113,8 +113,8 @@ fn a_broker_whose_disk_hangs_keeps_only_the_partitions_that_no_other_can_lead() 
 }
 
 #[test]
-fn a_slow_disk_or_a_short_hang_moves_no_leader() {
-    simulate(three(), |cluster| async move {
+fn without_isolation_a_slow_disk_or_a_short_hang_moves_no_leader() {
+    simulate(three().set("odeon.log.dir.isolation.enable", "false"), |cluster| async move {
         let replicas = nodes(&cluster);
         topic_on(&cluster, "orders", &replicas).await;
         let before = cluster.leader_of("orders", 0);

@@ -32,11 +32,17 @@ pub async fn reach(world: &World) -> Result<(), String> {
         let group = format!("{number:x>2000}");
         let Ok(coordinator) = client.find_coordinator(world.operator.brokers()[0], &group).await
         else {
+            world.pause(100).await;
             continue;
         };
         match client.commit(coordinator, &group, None, (world.setup.topics[0].name, 0, 0)).await {
             Err(AttemptError::Code(ErrorCode::PolicyViolation)) => rejections += 1,
-            _ => rejections = 0,
+            Ok(()) => rejections = 0,
+            // The coordinator may be moving.
+            Err(_) => {
+                rejections = 0;
+                world.pause(100).await;
+            }
         }
         if rejections == REJECTIONS {
             return Ok(());
