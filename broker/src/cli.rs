@@ -1,14 +1,15 @@
 //! The command line: `odeon` runs a node, and its subcommands are a Kafka client.
 //!
 //! Results go to standard output and everything else to standard error. Exit codes: 0 for success, 1 for a
-//! failure, 2 for an invalid command line or configuration, 130 when interrupted. `cluster health` adds 3 and 4,
-//! and `mirror status` 3.
+//! failure, 2 for an invalid command line or configuration, 130 when interrupted. `cluster health` and `copy` add
+//! 3 and 4, and `mirror status` 3.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use odeon_connect::Plugin;
+use odeon_connect::process::{logging, printable, signal};
 
 mod acl;
 mod actor;
@@ -20,6 +21,8 @@ mod connect;
 mod connection;
 mod connector;
 mod consume;
+#[cfg(feature = "sql")]
+mod copy;
 mod diagnosis;
 mod dump_log;
 mod embedded;
@@ -28,13 +31,12 @@ mod format;
 mod group;
 mod http_client;
 mod input;
-mod logging;
 mod mirror;
+mod new;
 mod node;
 mod offset_spec;
 mod output;
 mod partition;
-mod printable;
 mod produce;
 mod profile;
 mod quota;
@@ -43,7 +45,6 @@ mod schema;
 mod scripts;
 mod secure;
 mod selection;
-mod signal;
 mod spellings;
 mod start;
 mod text_file;
@@ -107,7 +108,7 @@ enum Command {
     /// List, describe and abort transactions, and find those that hang.
     #[command(subcommand)]
     Transaction(transaction::TransactionCommand),
-    /// Show durable actors, retry or cancel their calls, or skip a held command.
+    /// Show durable actors, retry or cancel their calls, skip a held command, or accept a torn state.
     #[command(subcommand)]
     Actor(actor::ActorCommand),
     /// Add, list and remove users who log in with SCRAM.
@@ -127,6 +128,10 @@ enum Command {
     /// Create, inspect and control connectors.
     #[command(subcommand)]
     Connector(connector::ConnectorCommand),
+    /// Keep a copy of a PostgreSQL or MySQL database exact, and verify it.
+    #[cfg(feature = "sql")]
+    #[command(subcommand)]
+    Copy(copy::CopyCommand),
     /// Run a Connect worker without a broker.
     Connect(connect::ConnectArgs),
     /// Copy topics and groups from Kafka or Odeon at the same offsets, to migrate or to keep a standby.
@@ -146,6 +151,8 @@ enum Command {
     /// Create the certificates, secrets and settings of a secured cluster.
     #[command(subcommand)]
     Secure(secure::SecureCommand),
+    /// Create a Rust project with a connector or a durable actor.
+    New(new::NewArgs),
     /// Print and verify the files of a partition's log.
     DumpLog(dump_log::DumpLogArgs),
     /// Print a shell completion script.
@@ -172,7 +179,26 @@ pub fn run_with(plugins: impl IntoIterator<Item = Plugin>) -> ExitCode {
 }
 
 fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
-    Cli::try_parse_from(spellings::translate(words)).map_err(spellings::without_value_tip)
+    Cli::try_parse_from(spellings::translate(words))
+        .map_err(spellings::without_value_tip)
+        .map_err(without_passwords)
+}
+
+/// Clap quotes a misplaced argument, which may be a URL with a password.
+fn without_passwords(mut error: clap::Error) -> clap::Error {
+    use clap::error::{ContextKind, ContextValue};
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand]
+    {
+        if let Some(ContextValue::String(word)) = error.get(kind)
+            && let Some((scheme, rest)) = word.split_once("://")
+            && rest.contains(['@', '='])
+        {
+            let hidden = format!("{scheme}://...");
+            error.insert(kind, ContextValue::String(hidden));
+            error.remove(ContextKind::Suggested);
+        }
+    }
+    error
 }
 
 fn run_command(plugins: Vec<Plugin>) -> ExitCode {
@@ -195,18 +221,14 @@ fn run_parsed(command: Command, plugins: Vec<Plugin>) -> ExitCode {
     if is_node {
         odeon_kernel::system::grow_descriptor_table();
     }
-    if let Err(failure) = logging::start(is_node) {
-        return failure.report();
+    // A node logs its activity; a client command logs only warnings and errors.
+    let levels = if is_node { "warn,odeon=info,openraft=error" } else { "warn" };
+    if let Err(message) = logging::start(levels) {
+        return Failure::usage(message).report();
     }
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        builder.worker_threads(odeon_kernel::system::usable_cores());
-    }
-    let runtime = match builder.enable_all().build() {
+    let runtime = match odeon_connect::program::runtime() {
         Ok(runtime) => runtime,
-        Err(error) => {
-            return Failure::new(format!("failed to start the async runtime: {error}")).report();
-        }
+        Err(message) => return Failure::new(message).report(),
     };
     let result = runtime.block_on(execute(command, plugins));
     let result = result.map_err(|failure| runtime.block_on(diagnosis::explain(failure)));
@@ -223,6 +245,11 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Start(args) => Box::pin(start::run(args, plugins)).await,
         Command::Connect(args) => Box::pin(connect::run(args, plugins)).await,
         Command::Connector(command) => interruptible(connector::run(command)).await,
+        #[cfg(feature = "sql")]
+        Command::Copy(command) => {
+            let hint = "A running copy continues. Repeat an unfinished `create` or `delete`.";
+            interruptible_with(hint, copy::run(command)).await
+        }
         Command::Schema(command) => interruptible(schema::run(command)).await,
         Command::Topic(command) => topic::run(command).await,
         Command::Produce(args) => Box::pin(produce::run(args)).await,
@@ -241,6 +268,7 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Bench(args) => Box::pin(bench::run(args)).await,
         Command::Profile(command) => profile::run(command),
         Command::Secure(command) => secure::run(command),
+        Command::New(args) => new::run(&args),
         Command::DumpLog(args) => dump_log::run(&args),
         Command::Completions(args) => completions::run(&args),
         Command::InstallScripts(args) => scripts::install::run(&args),

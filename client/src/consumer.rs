@@ -26,6 +26,7 @@ mod fetching;
 mod group;
 mod leader_check;
 mod managed;
+mod missed;
 mod rebalancing;
 mod session;
 mod start_positions;
@@ -59,6 +60,10 @@ struct Position {
     epoch: LeaderEpoch,
     /// Whether `next` has passed transaction markers or aborted records since the last record that was returned.
     has_skipped: bool,
+    /// The offset that was out of range when the reset policy chose `start`.
+    reset_from: Option<Offset>,
+    /// See [`Consumer::take_compacted`].
+    compacted: Option<(Offset, i64)>,
     /// The end of the prefetched records, where the next fetch starts.
     ahead: Option<FetchPosition>,
     high_watermark: Option<Offset>,
@@ -93,6 +98,8 @@ impl Position {
             start,
             epoch: -1,
             has_skipped: false,
+            reset_from: None,
+            compacted: None,
             ahead: None,
             high_watermark: None,
             last_stable_offset: None,
@@ -218,6 +225,8 @@ pub struct Consumer {
     metrics: ConsumerMetrics,
     /// Whether a start that the reset policy chose is committed before it is read.
     commits_starts: bool,
+    /// See [`Consumer::commit_only_first_starts`].
+    read_before: Option<HashSet<TopicPartition>>,
 }
 
 impl Consumer {
@@ -245,6 +254,7 @@ impl Consumer {
             listener_call: None,
             metrics: ConsumerMetrics::default(),
             commits_starts: false,
+            read_before: None,
         }
     }
 

@@ -17,6 +17,9 @@ use odeon_tests::cluster::{ClusterBuilder, TestCluster};
 
 mod attempts;
 mod bank;
+mod customers;
+mod deploys;
+mod failovers;
 mod faults;
 mod inputs;
 mod migration;
@@ -64,6 +67,8 @@ struct Simulation {
     builder: ClusterBuilder,
     cluster: TestCluster,
     clock: SharedClock,
+    /// Can shift the wall clocks of all machines.
+    time: SimClock,
     rng: Arc<Rng>,
     client: Client,
     producer: Producer,
@@ -86,7 +91,7 @@ fn simulate<T: Send + 'static, F: Future<Output = T> + Send>(
         .set("group.min.session.timeout.ms", "1000")
         .set("offsets.topic.num.partitions", "1")
         .set("transaction.state.log.num.partitions", "2");
-    let shared_rng = Arc::clone(&rng);
+    let (time, shared_rng) = (clock.clone(), Arc::clone(&rng));
     sim::run(&clock, &rng, async move {
         let cluster = builder.clone().start().await;
         let client = Client::with_config(observer(&cluster)).await.unwrap();
@@ -98,6 +103,7 @@ fn simulate<T: Send + 'static, F: Future<Output = T> + Send>(
             rng: shared_rng,
             producer: client.producer(Default::default()).unwrap(),
             sent: vec![Vec::new(); PARTITIONS as usize],
+            time,
             builder,
             cluster,
             client,

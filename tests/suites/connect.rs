@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 mod actors;
 mod cluster;
+mod gaps;
 mod idle;
 mod latest;
 mod processes;
@@ -26,6 +27,7 @@ mod servers;
 mod signals;
 mod slow_sink;
 mod supervision;
+mod typed;
 mod unreadable;
 
 const TIMEOUT: Duration = Duration::from_secs(90);

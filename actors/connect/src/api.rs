@@ -1,8 +1,10 @@
 //! What a connector implements and what it receives.
 
 mod context;
+pub mod copies;
 mod error;
 mod log;
+mod obstacle;
 mod report;
 mod signal;
 mod sink;
@@ -12,6 +14,8 @@ pub use context::TaskContext;
 pub use error::{ConnectError, Result};
 pub(crate) use log::SinkRequest;
 pub use log::{Bookmark, LogState, OffsetKeys};
+pub(crate) use obstacle::TopicRules;
+pub use obstacle::{Obstacle, Unwritable};
 pub(crate) use report::Report;
 pub(crate) use signal::CHANNEL;
 pub use signal::Signal;

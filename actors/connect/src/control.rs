@@ -5,12 +5,16 @@
 //! | `record` | the topic's keys and values |
 //! | `state` | the last value of every key |
 //! | `liveness` | which workers have stopped sending heartbeats |
+//! | `denials` | which connectors may not run on separate workers |
 //! | `planner` | which task runs on which worker |
 //! | `status` | what the REST API reports about a task |
+//! | `monitoring` | which worker reports a task in health and metrics |
 //! | `log` | reading and writing the topic: the only module here that does I/O |
 
+pub(crate) mod denials;
 mod liveness;
 mod log;
+pub(crate) mod monitoring;
 pub(crate) mod planner;
 mod record;
 mod state;

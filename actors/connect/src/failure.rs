@@ -1,7 +1,7 @@
 //! Why a run of a task ended.
 
 use odeon_client::{ClientError, ErrorCode};
-use odeon_connect_data::ConfigError;
+use odeon_connect_data::{ConfigError, Misfit};
 
 use crate::api::ConnectError;
 
@@ -23,12 +23,14 @@ pub(crate) enum Cause {
 pub(crate) struct Failure {
     pub(crate) cause: Cause,
     pub(crate) message: String,
+    /// Set if the connector returned the error of `to_serde`.
+    pub(crate) misfit: Option<Misfit>,
 }
 
 impl Failure {
     pub(crate) fn new(cause: Cause, message: impl Into<String>) -> Self {
         let message = message.into();
-        Self { cause, message }
+        Self { cause, message, misfit: None }
     }
 
     pub(crate) fn crash(message: impl Into<String>) -> Self {
@@ -48,7 +50,7 @@ impl Failure {
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
         let cause = if error.is_fatal() { Cause::Fatal } else { Cause::Connector };
-        Self::new(cause, error.to_string())
+        Self { misfit: error.misfit, ..Self::new(cause, error.to_string()) }
     }
 }
 
@@ -71,6 +73,10 @@ impl From<ClientError> for Failure {
         let remedy = match error.code() {
             Some(ErrorCode::MessageTooLarge) => {
                 "; raise the topic's max.message.bytes, and restart the connector"
+            }
+            Some(ErrorCode::InvalidRecord) => {
+                "; if the topic is compacted, give each record a key or set cleanup.policy=delete, and restart the \
+                 connector"
             }
             _ => "",
         };

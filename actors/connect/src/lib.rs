@@ -2,18 +2,20 @@
 //!
 //! | to | use |
 //! |---|---|
-//! | write a connector | [`Source`] or [`Sink`], with a configuration struct |
+//! | write a connector as one function | [`Plugin::source_fn`] or [`Plugin::sink_fn`] |
+//! | write one that keeps a connection or a buffer | [`Source`] or [`Sink`], with a configuration struct |
 //! | bring your own ractor or actix actor | [`SourceMessage`] or [`SinkMessage`] |
 //! | write a converter, transform or predicate | [`data`] |
 //! | connect to a server over TLS | [`tls`] |
 //! | retry with jitter, or write Avro files | [`Backoff`], [`AvroMapping`] |
 //! | add any of them to a binary or a node | [`Plugin`] |
+//! | run them as a program, or inside a service | [`run`], [`Worker::builder`] |
 //! | manage connectors from code | [`Worker::request`] |
 //!
 //! The manual's `docs/connect/writing.md` has complete examples, and `odeon_testing::ConnectorTest` tests a connector
 //! against an embedded broker.
 //!
-//! The source is in six layers. A module uses only those listed before it, which `cargo xtask tidy` checks.
+//! The source is in seven layers. A module uses only those listed before it, which `cargo xtask tidy` checks.
 //!
 //! | layer | modules |
 //! |---|---|
@@ -23,6 +25,7 @@
 //! | tasks, and what they share | `host`, `shared`, `rights`, `task` |
 //! | the worker's actors | `worker` |
 //! | the REST API | `rest` |
+//! | a worker as a program | `process`, `program` |
 
 mod access;
 mod api;
@@ -35,6 +38,10 @@ mod host;
 mod limits;
 mod plugin;
 mod positions;
+#[doc(hidden)]
+pub mod process;
+#[doc(hidden)]
+pub mod program;
 mod providers;
 mod reference;
 mod registry;
@@ -50,7 +57,7 @@ pub use access::Access;
 #[doc(hidden)]
 pub use access::secrets::Secrets;
 #[doc(hidden)]
-pub use api::{Bookmark, LogState, OffsetKeys};
+pub use api::{Bookmark, LogState, Obstacle, OffsetKeys, Unwritable, copies};
 pub use api::{
     ConnectError, Offsets, Position, Reply, Result, Signal, Sink, SinkMessage, SinkRecord, Source,
     SourceBatch, SourceMessage, TaskContext,
@@ -66,11 +73,12 @@ pub use odeon_connect_data as data;
 pub use odeon_connect_data::{ConfigError, Data, Password, Properties, Record, Schema, Value};
 pub use odeon_formats::client::Transport as RegistryTransport;
 pub use odeon_kernel::Backoff;
-pub use plugin::Plugin;
+pub use plugin::{FromRecord, Keyed, Plugin, ToRecord};
+pub use program::run;
 #[doc(hidden)]
 pub use providers::resolve_own_references;
 pub use reference::plugin_reference;
 pub use registry::avro::AvroMapping;
 pub use rest::{Request, Response};
 pub use serde_json::json;
-pub use worker::{TaskMetrics, Worker};
+pub use worker::{RunningWorker, TaskMetrics, Worker, WorkerBuilder, WorkerError};

@@ -19,11 +19,15 @@ use crate::registry::Mapping;
 mod actix;
 mod adapter;
 mod catalog;
+mod finite;
+mod function;
 mod mailbox;
+mod typed;
 
 pub(crate) use catalog::{Catalog, PluginInfo, PluginKind};
 pub(crate) use mailbox::Mailbox;
 use mailbox::ShouldCrash;
+pub use typed::{FromRecord, Keyed, ToRecord};
 
 /// Starts a connector's actor on the calling thread, below the given supervisor.
 pub(crate) type Start<M> = Arc<
@@ -39,8 +43,8 @@ type ForgetOffsets = fn(
 
 /// A connector, converter, transform or predicate to add to a worker.
 ///
-/// Pass plugins to `odeon::cli::run_with` or `odeon::NodeBuilder::plugin`. One with the name of a built-in plugin
-/// replaces it.
+/// Pass plugins to `odeon_connect::run`, `odeon::cli::run_with` or `odeon::NodeBuilder::plugin`. One with the name of
+/// a built-in plugin replaces it.
 #[derive(Clone)]
 pub struct Plugin(pub(crate) Implementation);
 
@@ -60,6 +64,7 @@ pub(crate) struct Connector {
     max_tasks: u32,
     is_host_bound: bool,
     is_exactly_once: bool,
+    pub(crate) is_plain_json: bool,
     pub(crate) accepts_signals: bool,
     pub(crate) keys: fn() -> Vec<ConfigKey>,
     /// The doc comment of the configuration struct.
@@ -87,6 +92,7 @@ impl Connector {
             max_tasks: if is_source { 1 } else { u32::MAX },
             is_host_bound: false,
             is_exactly_once: is_source,
+            is_plain_json: false,
             accepts_signals: false,
             keys: config::definition::<C>,
             documentation: documentation::<C>,
@@ -230,6 +236,21 @@ impl Plugin {
             connector.is_host_bound = true;
         }
         self
+    }
+
+    /// Makes a connector's values JSON without a schema, as in the client's `Record::json`, and its keys text. This
+    /// replaces the worker's default converters. A connector's own `key.converter` or `value.converter` still applies.
+    #[must_use]
+    pub fn plain_json(mut self) -> Self {
+        if let Implementation::Connector(connector) = &mut self.0 {
+            connector.is_plain_json = true;
+        }
+        self
+    }
+
+    /// Whether this is a connector with [`plain_json`](Self::plain_json).
+    pub fn is_plain_json(&self) -> bool {
+        matches!(&self.0, Implementation::Connector(connector) if connector.is_plain_json)
     }
 
     /// Makes a connector's tasks crash whenever `should_crash` returns true. It runs before and after each call

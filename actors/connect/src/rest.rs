@@ -21,8 +21,10 @@ use crate::shared::Shared;
 use crate::worker::Worker;
 
 mod changes;
+mod copies;
 mod details;
 mod loggers;
+mod notes;
 mod offsets;
 mod permissions;
 mod plugins;
@@ -301,6 +303,7 @@ async fn connector_route(
         ("PUT", ["stop"]) => changes::set_target(worker, name, Target::Stopped, 204).await,
         ("GET", ["topics"]) => queries::topics(worker, name),
         ("PUT", ["topics", "reset"]) => changes::reset_topics(worker, name).await,
+        ("DELETE", ["copy-topics"]) => Box::pin(copies::delete_topics(worker, name, request)).await,
         ("POST", ["signals"]) => Box::pin(signals::send(worker, name, request)).await,
         ("GET", ["offsets"]) => Box::pin(offsets::get(worker, name, request)).await,
         ("PATCH", ["offsets"]) => Box::pin(offsets::alter(worker, name, request)).await,

@@ -108,6 +108,10 @@ impl Rights {
         }
     }
 
+    pub(crate) fn check_delete_topic(&self, topic: &str) -> Result<(), Denied> {
+        self.check(Delete, Topic, topic)
+    }
+
     pub(crate) fn check_delete_group(&self, group: &str) -> Result<(), Denied> {
         self.check(Delete, Group, group)
     }
@@ -163,6 +167,22 @@ impl Rights {
         }
         let checked = self.check(Alter, Cluster, CLUSTER_NAME);
         checked.map_err(|denied| Denied(format!("{}, which a config provider requires", denied.0)))
+    }
+
+    /// A worker outside a node lends a connector all of its own rights. Only users who manage ACLs gain nothing by it.
+    pub(crate) fn check_separate_worker(&self) -> Result<(), Denied> {
+        let checked = self.check(Alter, Cluster, CLUSTER_NAME);
+        checked.map_err(|denied| {
+            Denied(format!("{}, which a plugin of a separate worker requires", denied.0))
+        })
+    }
+
+    /// Why [`Self::check_separate_worker`] would fail. Nothing is audited.
+    pub(crate) fn separate_worker_denial(&self) -> Option<String> {
+        let User { principal, .. } = self.lacking(Alter, Cluster, CLUSTER_NAME)?;
+        Some(format!(
+            "{principal} lacks Alter on the cluster, which a plugin of a separate worker requires"
+        ))
     }
 
     /// The files and programs that the connector may use. Another user's sink may have written a forbidden topic to a

@@ -10,7 +10,9 @@ use odeon_kernel::{Blocking, Isolated, SharedClock, Stall, StallKind, Stalls, lo
 use tokio::sync::{Mutex, OnceCell, Semaphore};
 
 use crate::config::WorkerConfig;
-use crate::control::{ControlLog, Entry, FORMAT, Location, State, TaskId, WorkerRecord};
+use crate::control::{
+    ControlLog, Entry, FORMAT, Location, SignalRecord, SignalState, State, TaskId, WorkerRecord,
+};
 use crate::host::Host;
 use crate::limits::MAX_CONCURRENT_REQUESTS;
 use crate::plugin::{Catalog, Plugin};
@@ -20,6 +22,8 @@ use crate::topics;
 
 /// The backoff of the worker's clients. It is short, because it adds to the time of a failover.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
+/// How many outcomes of earlier signals a new signal leaves in the control topic.
+const KEPT_OUTCOMES: usize = 10;
 
 pub(crate) struct Shared {
     pub(crate) id: String,
@@ -207,6 +211,34 @@ impl Shared {
     pub(crate) async fn write(&self, entries: &[Entry]) -> Result<(), ClientError> {
         self.applied(self.log().await?.append(entries).await?).await;
         Ok(())
+    }
+
+    /// Writes a signal to the control topic, and returns its id, unless the connector has `limit` queued signals.
+    pub(crate) async fn queue_signal(
+        &self,
+        name: &str,
+        value: String,
+        limit: usize,
+    ) -> Result<Option<String>, ClientError> {
+        let _changing = self.rest.changes.lock().await;
+        let (id, mut entries) = {
+            let state = self.state.borrow();
+            let signals = state.signals_of(name).into_iter();
+            let (queued, handled): (Vec<_>, Vec<_>) =
+                signals.partition(|(_, signal)| signal.state == SignalState::Queued);
+            if queued.len() >= limit {
+                return Ok(None);
+            }
+            let expired = handled.into_iter().rev().skip(KEPT_OUTCOMES);
+            let deleted = expired.map(|(id, _)| Entry::Signal(name.to_owned(), id.clone(), None));
+            // The lock gives each of this worker's signals another position.
+            let id = format!("{}-{:08x}", state.position, crc32fast::hash(self.id.as_bytes()));
+            (id, deleted.collect::<Vec<_>>())
+        };
+        let signal = SignalRecord { value, state: SignalState::Queued, error: None };
+        entries.push(Entry::Signal(name.to_owned(), id.clone(), Some(signal)));
+        self.write(&entries).await?;
+        Ok(Some(id))
     }
 
     /// The description of a topic that Connect creates for itself. -1 leaves a number to the broker.

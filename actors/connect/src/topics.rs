@@ -1,6 +1,9 @@
-//! Creating the topics that Connect needs.
+//! Looking up and creating the topics that Connect needs.
 
-use odeon_client::{Client, ClientError, ErrorCode, NewTopic};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use odeon_client::{Client, ClientError, ErrorCode, NewTopic, Topic};
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::MirrorState;
 
@@ -18,6 +21,43 @@ pub(crate) async fn exists(client: &Client, name: &str) -> Result<bool, ClientEr
         Some((_, Err(error))) if !error.is_retriable() => Err(error),
         _ => Ok(true),
     }
+}
+
+/// Those of the topics that the cluster describes now.
+pub(crate) async fn existing(
+    client: &Client,
+    names: &[&str],
+) -> Result<BTreeMap<String, Arc<Topic>>, ClientError> {
+    let described = client.admin().describe_topics(names).await?;
+    Ok(described.into_iter().filter_map(|(name, topic)| Some((name, topic.ok()?))).collect())
+}
+
+/// The number of partitions that a topic has now.
+pub(crate) async fn partition_count(client: &Client, name: &str) -> Result<usize, ClientError> {
+    let described = client.admin().describe_topics(&[name]).await?;
+    described.into_iter().map(|(_, topic)| topic.map(|topic| topic.partitions.len())).sum()
+}
+
+/// Some settings of each topic. They are empty if the topic is missing, or if the client may not read them.
+pub(crate) async fn settings(
+    client: &Client,
+    names: &[&str],
+    keys: &[&str],
+) -> Result<BTreeMap<String, ConfigMap>, ClientError> {
+    let mut all = BTreeMap::new();
+    for (name, entries) in client.admin().topics_configs(names, keys).await? {
+        let entries = entries.or_else(|error| match error.code() {
+            Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicOrPartition) => {
+                Ok(Vec::new())
+            }
+            _ => Err(error),
+        })?;
+        all.insert(
+            name,
+            entries.into_iter().filter_map(|one| Some((one.name, one.value?))).collect(),
+        );
+    }
+    Ok(all)
 }
 
 /// Creates a topic unless it exists. Returns whether it was there before.

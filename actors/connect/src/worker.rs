@@ -19,8 +19,9 @@ use odeon_kernel::supervisor::{
 use odeon_kernel::{SharedClock, Slot};
 
 use self::membership::Membership;
+use crate::api::copies::Tables;
 use crate::config::WorkerConfig;
-use crate::control::{TaskId, planner, status};
+use crate::control::monitoring::{self, Reported};
 use crate::host::Host;
 use crate::limits::STOP_TIMEOUT;
 use crate::plugin::Plugin;
@@ -29,12 +30,17 @@ use crate::shared::Shared;
 mod cleanup;
 mod membership;
 mod memory;
+mod monitor;
 mod reconcile;
 mod session;
+mod standalone;
+
+pub(crate) use standalone::config_without_rest;
+pub use standalone::{RunningWorker, WorkerBuilder, WorkerError};
 
 /// A handle to a worker. Cheap to clone.
 ///
-/// Most programs do not create one: every `odeon::Node` has a worker, and `odeon connect` runs one alone.
+/// Every `odeon::Node` has one. [`run`](crate::run) and [`Worker::builder`] start one without a broker.
 #[derive(Clone)]
 pub struct Worker {
     pub(crate) shared: Arc<Shared>,
@@ -108,32 +114,34 @@ impl Worker {
         }
     }
 
-    /// The tasks of this worker, ordered by connector. The worker that plans assignments also reports the tasks that
-    /// no worker has, so that all workers together report each task once. Does no I/O.
+    /// The tasks of this worker, ordered by connector. One worker, a node's if there is any, also reports the tasks
+    /// that no worker has. That node adds the tasks of workers outside nodes, so that all nodes together report each
+    /// task once. Does no I/O.
     pub fn task_metrics(&self) -> Vec<TaskMetrics> {
+        self.metrics_of(|task| task.is_ours)
+    }
+
+    /// The tasks of all workers in the group, ordered by connector. Does no I/O.
+    pub fn group_task_metrics(&self) -> Vec<TaskMetrics> {
+        self.metrics_of(|_| true)
+    }
+
+    fn metrics_of(&self, is_selected: fn(&Reported) -> bool) -> Vec<TaskMetrics> {
         let (state, dead) = (self.shared.state.borrow(), self.shared.dead.borrow());
-        let own = self.shared.id.as_str();
-        let plans = planner::planner(&state, &dead) == Some(own);
-        let mut tasks = Vec::new();
-        for name in state.names() {
-            let owner = |index| state.assignments.get(&TaskId::new(name, index));
-            for report in status::tasks(&state, &dead, name) {
-                let is_local = owner(report.index).is_some_and(|one| one.worker == own);
-                if is_local || plans && report.worker.is_none() {
-                    tasks.push(TaskMetrics {
-                        connector: name.clone(),
-                        task: report.index,
-                        state: report.state,
-                        is_local,
-                        records: report.counters.records,
-                        skipped: report.counters.skipped,
-                        restarts: report.counters.restarts,
-                        lag: report.counters.lag,
-                    });
-                }
-            }
-        }
-        tasks
+        let metrics = |Reported { id, is_local, report, .. }: Reported| TaskMetrics {
+            connector: id.connector,
+            task: id.index,
+            state: report.state,
+            is_local,
+            is_assigned: report.worker.is_some(),
+            records: report.counters.records,
+            skipped: report.counters.skipped,
+            restarts: report.counters.restarts,
+            lag: report.counters.lag,
+            tables: report.counters.report.tables,
+        };
+        let tasks = monitoring::tasks(&state, &dead, &self.shared.id);
+        tasks.into_iter().filter(is_selected).map(metrics).collect()
     }
 }
 
@@ -153,8 +161,10 @@ pub struct TaskMetrics {
     pub task: u32,
     /// `RUNNING`, `PAUSED`, `FAILED` or `UNASSIGNED`, as in the REST API.
     pub state: &'static str,
-    /// Whether the task is assigned to this worker. If not, its counters are zero.
+    /// Whether the task is assigned to this worker.
     pub is_local: bool,
+    /// Whether the task has a live worker. If not, its counters are zero.
+    pub is_assigned: bool,
     /// Records that the task has committed.
     pub records: u64,
     /// Bad records that `errors.tolerance=all` has skipped.
@@ -163,4 +173,7 @@ pub struct TaskMetrics {
     pub restarts: u64,
     /// What a source reports as still to be read, in a unit of its choice.
     pub lag: Option<u64>,
+    /// The tables of a copy's task.
+    #[doc(hidden)]
+    pub tables: Option<Tables>,
 }

@@ -76,15 +76,14 @@ impl MirrorConfig {
     }
 
     fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        let boolean = || value.to_ascii_lowercase().parse().map_err(|_| "must be true or false");
         match key {
             "topics" => self.topics.include = Some(Patterns::parse(value)?),
             "topics.exclude" => self.topics.exclude = Patterns::parse(value)?,
             "groups" => self.groups.include = Some(Patterns::parse(value)?),
             "groups.exclude" => self.groups.exclude = Patterns::parse(value)?,
-            "sync.acls" => self.sync_acls = value.parse().map_err(|_| "must be true or false")?,
-            "sync.quotas" => {
-                self.sync_quotas = value.parse().map_err(|_| "must be true or false")?
-            }
+            "sync.acls" => self.sync_acls = boolean()?,
+            "sync.quotas" => self.sync_quotas = boolean()?,
             "accept" => {
                 self.accepted =
                     list(value).map(crate::status::parse_accepted).collect::<Result<_, _>>()?
@@ -206,6 +205,12 @@ mod tests {
 
     fn read(text: &str) -> Result<MirrorConfig, MirrorError> {
         MirrorConfig::from_properties(&odeon_model::parse_properties(text).unwrap())
+    }
+
+    #[test]
+    fn booleans_have_any_case() {
+        let config = read("sync.quotas=FALSE\nsync.acls=True").unwrap();
+        assert!(config.sync_acls && !config.sync_quotas);
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //!
 //! An application writes its output before it stores its position. A round therefore reads the positions, then the
 //! ends of all topics, and writes the positions when every copy is stable up to that end. After a failover,
-//! applications repeat work but skip none. Log starts rise last, so that they pass no position that was valid.
+//! applications repeat work, and the state that they keep in topics can be ahead of their positions.
+//! Log starts rise last, so that they pass no position that was valid.
 //!
 //! A topic that needs an operator is left out of that rule, and holds back only the positions known to depend on it.
 

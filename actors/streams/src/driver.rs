@@ -430,11 +430,11 @@ impl Driver {
     pub fn ask_with_id<A: DurableActor>(
         &mut self,
         actors: &Durable<A>,
-        id: &str,
+        id: impl crate::RequestId,
         key: impl Into<A::Key>,
         command: A::Command,
     ) -> Result<A::Reply, AskError> {
-        self.request(actors, Some(id), key.into(), command)
+        self.request(actors, Some(id.as_request_id()), key.into(), command)
     }
 
     fn request<A: DurableActor>(

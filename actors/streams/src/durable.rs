@@ -11,14 +11,18 @@ pub(crate) mod activity;
 pub(crate) mod call;
 pub(crate) mod call_queue;
 mod caller;
+pub(crate) mod defaults;
 mod effects;
 mod held;
 mod identity;
 pub mod inspect;
 pub(crate) mod json_fields;
 mod json_trace;
+pub(crate) mod last_command;
+mod marks;
 mod moved_values;
 mod operator;
+mod outline;
 pub(crate) mod pending_calls;
 mod replaced_values;
 mod replies;
@@ -26,6 +30,7 @@ mod rows;
 mod state;
 mod timed_rows;
 mod timers;
+mod unknown_defaults;
 mod unknown_fields;
 pub(crate) mod wire;
 
@@ -36,7 +41,7 @@ use std::time::Duration;
 
 pub use activity::{ActorProblem, ProblemKind};
 pub use call::{Attempt, Call, CallError};
-pub use caller::{AskError, Caller};
+pub use caller::{AskError, Caller, RequestId};
 pub use effects::Effects;
 use odeon_client::NewTopic;
 pub use replies::ReplyHandle;
@@ -51,7 +56,7 @@ use crate::query::ReadRow;
 use crate::runtime::{create_topics, existing_topics};
 use crate::time::millis;
 use crate::{
-    Application, BoxError, Client, Config, DAY, Error, Guarantee, Json, Key, Plan, Stored, Topic,
+    Application, BoxError, Client, Config, DAY, Error, Guarantee, Key, Plan, Stored, Topic,
     TopicKind, Topology,
 };
 
@@ -92,6 +97,10 @@ pub trait DurableActor: Stored + Default {
     /// The version of the stored state. Raise it when a field changes its type or meaning, or is removed. A host leaves
     /// an actor with a higher version alone. Default: 0.
     const VERSION: u32 = 0;
+
+    /// Whether every change waits for a newer release while the state has a field that this one does not know and that
+    /// does not have its default. Default: no, so a change that seems to leave the field in place keeps it.
+    const STRICT_STATE: bool = false;
 
     /// Converts the state of a lower [`VERSION`](Self::VERSION). The result is stored with the actor's next change, so
     /// this can run many times. Default: decodes it as `Self`, without the fields that `Self` does not have.
@@ -178,7 +187,7 @@ impl<A: DurableActor> Durable<A> {
     pub fn commands(&self) -> Topic<A::Key, A::Command> {
         Topic {
             actor_partitions: Some(self.partitions),
-            ..Topic::new(format!("{}-commands", self.name), Json)
+            ..Topic::new(format!("{}-commands", self.name), defaults::MarkedJson)
         }
     }
 

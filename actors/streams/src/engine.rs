@@ -34,8 +34,9 @@ use self::source::Source;
 use self::task::{Task, TaskState};
 use self::times::Times;
 use crate::durable::activity::Activity;
+use crate::durable::last_command::LAST_OFFSET;
 use crate::time::millis;
-use crate::{Error, PartitionCounts, TaskId, Topology};
+use crate::{Error, PartitionCounts, StoreId, TaskId, Topology};
 
 /// The settings of one task's engine.
 #[derive(Debug, Clone)]
@@ -268,7 +269,7 @@ impl Engine {
         }
         let mut bundle = Bundle { actors, ..task.open.seal() };
         for changes in &mut bundle.changes {
-            // Retention deletes by timestamp, so with their own times the open windows of old input would be lost.
+            // Expired records are kept for a day from their timestamps, which must not be those of old input.
             if task.description.stores[changes.store].retention_ms.is_some() {
                 changes.rows.iter_mut().for_each(|row| row.timestamp = row.timestamp.max(now));
             }
@@ -289,6 +290,13 @@ impl Engine {
     /// Makes the next seal return a bundle, even if it has only the positions.
     pub(crate) fn commit_positions(&mut self) {
         self.moved = true;
+    }
+
+    /// Replaces the offset and the time of durable actors' last command, so that they handle all later ones.
+    pub(crate) fn set_last_command(&mut self, requests: StoreId, last: Option<(i64, i64)>) {
+        let row = last.map(|(offset, time)| [offset.to_be_bytes(), time.to_be_bytes()].concat());
+        let time = self.state.stream_time();
+        self.state.open.put(requests, LAST_OFFSET, row.as_deref(), time);
     }
 
     pub(crate) fn actors(&mut self) -> &mut Activity {

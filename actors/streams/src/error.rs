@@ -45,6 +45,10 @@ pub enum Error {
     /// error handler: its task restarts with backoff, indefinitely.
     #[error("{0}")]
     Unavailable(String),
+    /// A task's changelogs, inputs and offsets end at different commits, as after a failover with lag. The task waits
+    /// for `odeon actor accept`.
+    #[error("the task's state is torn: {0}")]
+    Torn(String),
 }
 
 /// The step at which a record failed.

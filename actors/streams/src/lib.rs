@@ -58,7 +58,7 @@ pub use dsl::windows::{FixedWindows, Hopping, JoinWindow, Sessions, Sliding, Tum
 pub use durable::inspect;
 pub use durable::{
     ActorProblem, AskError, Attempt, Call, CallError, Caller, Durable, DurableActor, Effects,
-    OldState, ProblemKind, ReplyHandle,
+    OldState, ProblemKind, ReplyHandle, RequestId,
 };
 pub use engine::{Counters, DropReason};
 pub use error::{BoxError, Error, Failure, OnError, RecordPosition, Stage};
@@ -67,6 +67,8 @@ pub use key::{JsonKey, Key, Windowed};
 pub use odeon_client::{Client, RecordHeader, Reject, RetryAfter};
 pub use query::{KeyValueQuery, VersionedQuery, WindowQuery};
 pub use record::{Data, Record, Stored};
+#[doc(hidden)]
+pub use runtime::torn;
 pub use runtime::{
     Answer, Application, Config, Found, Guarantee, Phase, ResetPlan, ResetTo, StartFrom, Status,
     StoreHandle, TaskStatus,

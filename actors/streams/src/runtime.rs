@@ -4,7 +4,7 @@
 //! Instance           rest_for_one
 //! |- Member          joins the group, assigns when it leads, and publishes the assignment
 //! |- Committer       the only producer: writes and commits sealed bundles
-//! |- Purger          deletes committed records from repartition topics
+//! |- Purger          deletes committed records from repartition topics, and expired ones from changelogs
 //! |- Reader          fetches the inputs of active tasks
 //! |- Restorer        fetches changelogs and global tables
 //! |- Global          keeps the global tables up to date
@@ -20,6 +20,7 @@ mod directory;
 mod group;
 mod instance;
 mod layout;
+mod log_ends;
 mod member;
 mod memory;
 mod metrics;
@@ -32,6 +33,7 @@ mod state;
 mod status;
 mod task;
 mod topic_configs;
+pub mod torn;
 mod tree;
 mod watermarks;
 

@@ -14,7 +14,7 @@ use odeon_kernel::{Clock, SystemClock};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::bodies::{Bodies, parsed_bytes};
-use crate::{ConsoleMsg, ConsoleState, PortSecurity, guard, listen, server};
+use crate::{ConsoleMsg, ConsoleState, PortSecurity, guard, listen, metrics, prometheus, server};
 
 /// Further connections wait until one closes.
 const MAX_CONNECTIONS: usize = 512;
@@ -117,13 +117,22 @@ async fn serve(http: HttpRequest, payload: web::Payload, api: web::Data<Api>) ->
             }
         }
     }
-    let response = match (read(&api.bodies, &http, payload).await, user) {
+    let is_scrape = matches!(api.security, PortSecurity::Worker(_)) && http.path() == "/metrics";
+    let target = match is_scrape {
+        // This route checks the login, and brings the worker's view up to date.
+        true => "/health",
+        false => http.uri().path_and_query().map_or("/", |target| target.as_str()),
+    };
+    let response = match (read(&api.bodies, &http, target, payload).await, user) {
         (Ok((request, _memory)), Some(user)) => api.worker.request(request.user(user)).await,
         (Ok((request, _memory)), None) => api.worker.request(request).await,
         (Err(response), _) => response,
     };
     if response.status == 401 && http.headers().contains_key(AUTHORIZATION) {
         api.report_failed_login(&http).await;
+    }
+    if is_scrape && response.status == 200 {
+        return prometheus(metrics::of_worker(&api.worker));
     }
     respond(response)
 }
@@ -145,6 +154,7 @@ fn respond(response: Response) -> HttpResponse {
 async fn read(
     bodies: &Bodies,
     http: &HttpRequest,
+    target: &str,
     payload: web::Payload,
 ) -> Result<(Request, Permit), Response> {
     let header = |name| http.headers().get(name).and_then(|value| value.to_str().ok());
@@ -168,7 +178,6 @@ async fn read(
             "The request needs the header Content-Type: application/json",
         ));
     }
-    let target = http.uri().path_and_query().map_or("/", |target| target.as_str());
     let memory = bodies.admit(parsed_bytes(&body)).await;
     let memory = memory.map_err(|error| Response::error(error.status, error.message))?;
     let request = Request::new(http.method().as_str(), target).body(body);

@@ -124,6 +124,13 @@ impl Sources {
     }
 }
 
+/// The metrics of `odeon connect`. They cover its whole group, in which some workers may have no HTTP server.
+pub(crate) fn of_worker(worker: &Worker) -> String {
+    let out = &mut Exposition::default();
+    connectors::write(out, &worker.group_task_metrics(), usize::MAX);
+    out.take()
+}
+
 impl fmt::Debug for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Metrics").finish_non_exhaustive()

@@ -88,14 +88,9 @@ pub fn worker_config(
     properties: &Properties,
     data_dirs: &[PathBuf],
 ) -> Result<WorkerConfig, NodeError> {
-    let config = WorkerConfig::new(properties, data_dirs).map_err(|errors| {
-        let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
-        NodeError::Unsupported(format!("invalid Connect configuration: {}", errors.join("; ")))
-    })?;
-    for warning in config.warnings() {
-        tracing::warn!("Connect worker setting {warning}");
-    }
-    Ok(config)
+    WorkerConfig::load(properties, data_dirs).map_err(|errors| {
+        NodeError::Unsupported(format!("invalid Connect configuration: {errors}"))
+    })
 }
 
 /// What the REST API calls a worker that listens at `address`.

@@ -11,6 +11,8 @@ pub fn with_bundled(own: Vec<Plugin>) -> Vec<Plugin> {
         #[cfg(feature = "sql")]
         odeon_connect_mysql::plugins(),
         #[cfg(feature = "sql")]
+        odeon_connect_copy::plugins(),
+        #[cfg(feature = "sql")]
         odeon_connect_postgres::plugins(),
         #[cfg(feature = "sql")]
         odeon_connect_sql::plugins(),

@@ -51,8 +51,26 @@ pub fn resolve_config(properties: &ConfigMap) -> Result<(BrokerConfig, Vec<Strin
                 "Invalid value for configuration {}, which a config provider supplied",
                 error.key
             ),
+            false if properties.get(&error.key).is_some_and(|it| it.starts_with(['"', '\''])) => {
+                format!(
+                    "{}; quotes are part of a property's value, so remove them",
+                    resolved.mask(&error)
+                )
+            }
             false => resolved.mask(&error),
         };
         error
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotes_around_an_invalid_value_are_named() {
+        let properties = [("auto.create.topics.enable".to_owned(), "\"false\"".to_owned())];
+        let error = resolve_config(&properties.into()).err().unwrap();
+        assert!(error.message.ends_with("so remove them"), "{error}");
+    }
 }

@@ -1,5 +1,6 @@
 //! `odeon actor`: show a durable actor, and skip a command that it holds.
 
+mod accept;
 mod calls;
 
 use std::time::{Duration, UNIX_EPOCH};
@@ -38,6 +39,9 @@ pub(super) enum ActorCommand {
         #[command(flatten)]
         calls: calls::ChangeArgs,
     },
+    /// Resume durable actors or a Streams application whose state is torn after a failover or a restore. Without
+    /// --execute, only shows the stopped tasks and the keys that may be affected.
+    Accept(accept::AcceptArgs),
 }
 
 #[derive(Debug, Args)]
@@ -100,6 +104,7 @@ impl KeyType {
 pub(super) async fn run(command: ActorCommand) -> Result<(), Failure> {
     match command {
         ActorCommand::List(args) => Box::pin(calls::list(args)).await,
+        ActorCommand::Accept(args) => Box::pin(accept::run(args)).await,
         ActorCommand::Show(args) => Box::pin(show_or_skip(args, None)).await,
         ActorCommand::Skip { actor, execute } => Box::pin(show_or_skip(actor, Some(execute))).await,
         ActorCommand::Retry(args) => Box::pin(calls::change(args, Action::Retry)).await,

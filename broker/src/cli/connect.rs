@@ -6,20 +6,17 @@ use std::sync::Arc;
 
 use clap::Args;
 use futures_util::FutureExt;
-use odeon_client::ClientConfig;
-use odeon_connect::{Host, Plugin, Properties, Worker, WorkerConfig};
+pub(super) use odeon_connect::program::ready_lines;
+use odeon_connect::{Plugin, Worker, WorkerConfig, WorkerError, program};
 use odeon_console::PortSecurity;
 use odeon_gateway::Listening;
 use odeon_gateway::http::WorkerTls;
-use odeon_kernel::supervisor::{RootExit, Supervisor, SupervisorOptions};
-use odeon_kernel::{ChildSpec, Seams};
-use odeon_model::parse_properties;
-use serde_json::json;
+use odeon_kernel::ChildSpec;
 
 use super::signal::Interrupts;
 use super::start::address_with_default_port;
 use super::topic::parse_pair;
-use super::{Failure, output, text_file};
+use super::{Failure, output};
 use crate::NodeError;
 use crate::internal::connect::{self, Rest};
 
@@ -62,37 +59,10 @@ pub(super) fn rest(option: Option<&str>, default: Rest) -> Result<Rest, Failure>
     address_with_default_port(text, connect::DEFAULT_PORT).map(Rest::At)
 }
 
-#[derive(Debug)]
-struct Process {
-    id: String,
-    name: String,
-    client: ClientConfig,
-}
-
-impl Host for Process {
-    fn worker_id(&self) -> String {
-        self.id.clone()
+impl From<WorkerError> for Failure {
+    fn from(error: WorkerError) -> Self {
+        Self::new(error.to_string())
     }
-
-    fn worker_name(&self) -> String {
-        self.name.clone()
-    }
-
-    fn client_config(&self) -> ClientConfig {
-        self.client.clone()
-    }
-}
-
-fn properties(args: &ConnectArgs) -> Result<Properties, Failure> {
-    let mut properties = match &args.config {
-        Some(file) => parse_properties(&text_file::read(file)?)
-            .map_err(|error| Failure::usage(format!("{}, {error}", file.display())))?,
-        None => Properties::new(),
-    };
-    properties
-        .extend(args.bootstrap.clone().map(|servers| ("bootstrap.servers".to_owned(), servers)));
-    properties.extend(args.set.iter().cloned());
-    Ok(properties)
 }
 
 fn failed_start(error: NodeError) -> Failure {
@@ -130,10 +100,12 @@ fn check_rest(
 
 /// Runs a worker until a signal stops it.
 pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), Failure> {
-    let mut interrupts = Interrupts::new()?;
-    let config = connect::worker_config(&properties(&args)?, &[]).map_err(failed_start)?;
-    let Seams { clock, rng, .. } = Seams::real();
-    let tls = config.https().map(|keys| WorkerTls::load(keys, &clock).map(Arc::new));
+    let interrupts = Interrupts::new()?;
+    let properties = program::properties(args.config.as_deref(), args.bootstrap, args.set)
+        .map_err(Failure::usage)?;
+    let config = connect::worker_config(&properties, &[]).map_err(failed_start)?;
+    let client = config.client_config();
+    let tls = config.https().map(|keys| WorkerTls::load(keys, &client.clock).map(Arc::new));
     let tls = tls.transpose().map_err(Failure::usage)?;
     let requires_certificate = tls.as_ref().is_some_and(|tls| tls.requires_certificate());
     let listening = rest(args.listen.as_deref(), Rest::Default(connect::DEFAULT_PORT))?
@@ -147,58 +119,16 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
     let reloader = tls
         .clone()
         .map(|tls| ChildSpec::task("TlsReloader", move || tls.clone().keep_reloading().map(Ok)));
-    let scheme = if tls.is_some() { "https" } else { "http" };
     let listening = listening.zip(Some(PortSecurity::Worker(tls)));
-    let unnamed = || format!("{}:pid-{}", odeon_kernel::system::host_name(), std::process::id());
-    let host = Process {
-        id: format!("worker-{:016x}", rng.next_u64()),
-        name: address.map_or_else(unnamed, connect::worker_name),
-        client: config.client_config(),
-    };
     let plugins = crate::internal::with_bundled(plugins);
-    let worker = Worker::new(config, plugins, Arc::new(host), clock.clone());
-    let options = SupervisorOptions::new("Worker", clock);
-    let mut children = vec![connect::child_spec(&worker, listening, &options)];
-    children.extend(reloader);
-    let root = Supervisor::start_root(options, children).await;
-    let mut root =
-        root.map_err(|error| Failure::new(format!("failed to start the worker: {error}")))?;
+    let worker = Worker::standalone(config, plugins, client, address.map(connect::worker_name));
+    let starting = worker.start_root(|options| {
+        std::iter::once(connect::child_spec(&worker, listening, options)).chain(reloader).collect()
+    });
+    let running = starting.await?;
     let announce = async {
         worker.joined().await;
-        let (group, files) = (worker.config().group(), worker.config().file_dir());
-        if args.json {
-            output::json(
-                &json!({"group": group, "connect": address, "files": files, "pid": std::process::id()}),
-            )?;
-        } else {
-            let version = env!("CARGO_PKG_VERSION");
-            let lines =
-                ready_lines(&worker, address.map(|address| format!("{scheme}://{address}/")));
-            output::line(&format!(
-                "Odeon Connect {version} is ready.\n  group      {group}\n{}",
-                lines.trim_end()
-            ))?;
-        }
-        std::future::pending().await
+        output::line(&program::ready_message(&worker, address, args.json))
     };
-    let signal = tokio::select! {
-        failed = announce => return failed,
-        signal = interrupts.next() => signal,
-        exit = root.ended() => match exit {
-            RootExit::Failed(reason) => return Err(Failure::new(format!("the worker failed: {reason}"))),
-            RootExit::Stopped => return Ok(()),
-        },
-    };
-    tracing::info!(signal, "stopping the Connect worker; a second signal aborts");
-    tokio::select! {
-        _ = root.shutdown() => Ok(()),
-        _ = interrupts.next() => Err(Failure::new("aborted by a second signal")),
-    }
-}
-
-/// The lines about Connect in the message of a node or worker that is ready.
-pub(super) fn ready_lines(worker: &Worker, url: Option<String>) -> String {
-    let rest = url.map(|url| format!("  connect    {url}\n"));
-    let files = worker.config().file_dir().map(|dir| format!("  files      {}\n", dir.display()));
-    rest.into_iter().chain(files).collect()
+    program::until_signal(running, interrupts, announce).await
 }

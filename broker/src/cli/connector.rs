@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::{Failure, output, text_file};
 
-mod api;
+pub(super) mod api;
 mod create;
-mod show;
+pub(super) mod show;
 
 use api::{Api, ApiArgs, path};
 
@@ -34,7 +34,7 @@ pub(super) enum ConnectorCommand {
     Restart(RestartArgs),
     /// Read tables of a change data capture connector again, while it keeps streaming (an incremental snapshot).
     Snapshot(SnapshotArgs),
-    /// End a change data capture connector's reports of topics that may lack deletes.
+    /// End a source's reports of topics that may lack deletes, or a sink's reports of missed records.
     Acknowledge(AcknowledgeArgs),
     /// Delete a connector. Its offsets stay, and a new connector of the same name resumes from them.
     Delete(NameArgs),
@@ -104,7 +104,8 @@ pub(super) struct SnapshotArgs {
 pub(super) struct AcknowledgeArgs {
     #[command(flatten)]
     connector: NameArgs,
-    /// The tables, as SCHEMA.TABLE or DATABASE.TABLE, or as regular expressions for such names. Default: all.
+    /// The tables, as SCHEMA.TABLE or DATABASE.TABLE, or as regular expressions for such names. For a sink, its topics.
+    /// Default: all.
     #[arg(value_name = "TABLE")]
     tables: Vec<String>,
 }

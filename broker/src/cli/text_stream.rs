@@ -3,16 +3,12 @@
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+use odeon_connect::process::text_file::is_utf32;
 
 type Stream = Box<dyn Read + Send>;
 
 const MARKS: [&[u8]; 5] =
     [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff", b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
-
-/// Whether the bytes begin with the byte order mark of UTF-32.
-pub(super) fn is_utf32(start: &[u8]) -> bool {
-    start.starts_with(b"\xff\xfe\0\0") || start.starts_with(b"\0\0\xfe\xff")
-}
 
 /// Returns the text of a stream. Without a byte order mark, the bytes are passed on unchanged. Blocks until the
 /// first bytes arrive.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use odeon_client::{Admin, ClientError, ConfigChange, NewTopic, Topic};
+pub(super) use odeon_connect::program::parse_pair;
 use odeon_kernel::Ambient;
 use odeon_kernel::clock::timeout;
 use odeon_model::goal::{Goal, GoalRequest};
@@ -125,15 +126,6 @@ pub(super) struct DeleteArgs {
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
-}
-
-/// Reads `KEY=VALUE`.
-pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
-    if key.trim().is_empty() {
-        return Err("expected KEY=VALUE".to_owned());
-    }
-    Ok((key.trim().to_owned(), value.to_owned()))
 }
 
 pub(super) async fn run(command: TopicCommand) -> Result<(), Failure> {

@@ -84,6 +84,7 @@ fn the_metrics_reference_is_current() {
         let labels = labels(&text, name, kind).or_else(|| known.map(|(_, label)| vec![*label]));
         let labels = match labels {
             Some(labels) => labels.iter().map(|label| format!("`{label}`")).collect(),
+            None if name.starts_with("odeon_copy_") => vec!["`copy`, `table`".to_owned()],
             // Only a node with tiered storage has series of these.
             None if name.starts_with("odeon_remote_") => Vec::new(),
             None if name.starts_with("process_") && !cfg!(target_os = "linux") => Vec::new(),

@@ -28,7 +28,8 @@ type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 /// `close`. Unlike `kill -9` it runs destructors, so a buffer that flushes when it is dropped, such as
 /// `std::io::BufWriter`, hides a missing `flush`.
 ///
-/// Keys and values use `StringConverter` unless the test sets another converter. The methods block; they work with
+/// Keys and values use `StringConverter` unless the test sets another converter, or the plugin uses
+/// [plain JSON](Plugin::plain_json). The methods block; they work with
 /// and without a tokio runtime. `docs/connect/writing.md` has an example.
 #[derive(Debug, Clone)]
 #[must_use = "call assert_source_delivers or assert_sink_keeps"]
@@ -61,8 +62,10 @@ impl ConnectorTest {
             ("value.converter", "StringConverter"),
             ("errors.retry.delay.max.ms", "1"),
         ];
+        let is_plain = plugin.is_plain_json();
+        let config = config.into_iter().filter(|(key, _)| !is_plain || !key.ends_with("converter"));
         Self {
-            config: config.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+            config: config.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
             allows_duplicates: !plugin.is_source(),
             plugin,
             node: Node::builder(),

@@ -298,7 +298,9 @@ impl Consumer {
         };
         if let Some(position) = self.positions.get_mut(partition) {
             position.restart(start);
-            position.must_commit_start = self.commits_starts && committed.is_none();
+            position.must_commit_start = self.commits_starts
+                && committed.is_none()
+                && self.read_before.as_ref().is_none_or(|all| !all.contains(partition));
             position.epoch = committed.as_ref().map_or(-1, |one| one.leader_epoch);
             position.resumed_from = committed.filter(|one| !one.metadata.is_empty());
         }

@@ -168,6 +168,8 @@ pub(super) struct Read {
     pub(super) next: Offset,
     /// Of the last batch; `None` if there was none.
     pub(super) epoch: Option<LeaderEpoch>,
+    /// The first position after which offsets have no record, and the timestamp of the batch that shows it.
+    pub(super) compacted: Option<(Offset, i64)>,
 }
 
 /// Reads the records of a fetch: those from the asked offset on, without control records and, for
@@ -225,6 +227,9 @@ fn read_batch(
     }
     if transactions.is_visible(header, batch, config.limits)? {
         read_records(fetched, batch, config.limits, read)?;
+    }
+    if header.base_offset > read.next || header.record_count <= header.last_offset_delta {
+        read.compacted.get_or_insert((read.next, header.max_timestamp));
     }
     read.next = header.next_offset();
     read.epoch = Some(header.partition_leader_epoch);

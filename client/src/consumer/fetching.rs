@@ -317,8 +317,10 @@ impl Consumer {
                 "fetch offset is out of range; resetting the consumer's position"
             );
             if let Some(position) = self.positions.get_mut(partition) {
+                let from = position.reset_from.unwrap_or(fetched.asked);
                 position.restart(start);
-                position.must_commit_start = self.commits_starts;
+                position.reset_from = Some(from);
+                position.must_commit_start = self.commits_starts && self.read_before.is_none();
             }
             return Ok(());
         }
@@ -355,6 +357,7 @@ impl Consumer {
                     None => position.has_skipped || read.next > fetched.asked,
                 };
                 position.next = Some(read.next);
+                position.compacted = position.compacted.or(read.compacted);
                 position.epoch = read.epoch.unwrap_or(position.epoch);
                 self.metrics.records += read.records.len() as u64;
                 self.metrics.size_bytes += fetched.size_bytes as u64;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use odeon_model::{Offset, PartitionId, TopicPartition};
-use odeon_records::RecordHeader;
+use odeon_records::{BatchBuilder, Codec, RecordHeader};
 use tokio::sync::Notify;
 
 use crate::ClientError;
@@ -98,6 +98,14 @@ impl Record {
     /// producer rejects the record if this exceeds `max_request_bytes`.
     pub fn batch_size_bytes(&self) -> usize {
         self.size_bytes() + odeon_records::HEADER_BYTES
+    }
+
+    /// The exact size that a topic's `max.message.bytes` must allow, or `None` if no batch can hold the record.
+    #[doc(hidden)]
+    pub fn encoded_size_bytes(&self, codec: Codec) -> Option<usize> {
+        let mut batch = BatchBuilder::new().codec(codec);
+        batch.push(0, self.key.as_deref(), self.value.as_deref(), &self.headers).ok()?;
+        Some(batch.build().ok()?.len())
     }
 
     /// An upper bound of what the record adds to a batch, in bytes.

@@ -5,7 +5,7 @@
 
 mod incremental;
 mod pipeline;
-mod workload;
+pub(crate) mod workload;
 
 use std::time::{Duration, Instant};
 

@@ -6,6 +6,7 @@
 
 mod config;
 mod copy;
+pub(crate) mod exact;
 mod replay;
 mod script;
 mod table;

@@ -4,6 +4,7 @@
 //! server ends it, and prints the end of its log if the test has failed. Helpers panic instead of returning errors.
 
 mod certificates;
+mod copies;
 mod database;
 mod minio;
 mod mosquitto;
@@ -19,6 +20,7 @@ mod topics;
 mod wait;
 
 pub(crate) use certificates::Certificates;
+pub(crate) use copies::{DatabaseCopy, Side};
 pub(crate) use database::{SourceDatabase, SqlSession};
 pub(crate) use minio::Minio;
 pub(crate) use mosquitto::Mosquitto;

@@ -11,6 +11,7 @@ mod avro;
 mod bench;
 mod chaos;
 mod connect;
+mod copy;
 mod generated;
 mod mqtt;
 mod mysql;

@@ -1,6 +1,7 @@
 //! Change data capture from MySQL and MariaDB.
 
 mod binlog;
+mod completeness;
 mod definitions;
 mod incremental;
 mod positions;

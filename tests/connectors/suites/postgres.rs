@@ -1,6 +1,7 @@
 //! Change data capture from PostgreSQL.
 
 mod ambiguity;
+mod completeness;
 mod events;
 mod failover;
 mod incremental;
@@ -148,6 +149,6 @@ async fn converges_from(first: usize, database: &Postgres, odeon: &Odeon, name: 
 }
 
 #[track_caller]
-fn assert_contains(text: &str, part: &str) {
+pub(crate) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in {text:?}");
 }

@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use crate::harness::{Minio, Mosquitto, Odeon, SourceDatabase, wait_for};
-use crate::{generated, mqtt, s3};
+use crate::{copy, generated, mqtt, s3};
 
 /// Replays the events of the first two seeds, and copies the others within the same server.
 async fn check(database: SourceDatabase, seeds: Range<u64>) {
@@ -27,6 +27,13 @@ async fn fixed_seeds_pass_on_postgres() {
 #[ignore = "needs servers"]
 async fn fixed_seeds_pass_on_mysql() {
     check(generated::mysql().await, 3..7).await;
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn a_copy_is_loaded_verified_and_repaired() {
+    let (server, odeon) = tokio::join!(generated::postgres(), Odeon::start());
+    copy::check_repair(&mut copy::prepare(&odeon, "shop", &server, &server).await).await;
 }
 
 #[tokio::test]

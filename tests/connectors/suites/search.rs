@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use self::gateway::Gateway;
 use crate::harness::{
-    Certificates, Odeon, OpenSearch, PASSWORD, Proxy, USER, free_port, merged, wait_for, wait_until,
+    Certificates, Odeon, OpenSearch, PASSWORD, Postgres, Proxy, SourceDatabase, USER, free_port,
+    merged, wait_for, wait_until,
 };
 
 /// A sink of schemaless JSON, whose connector is to have the name of its topic.
@@ -428,4 +429,37 @@ async fn validation_rejects_a_url_without_a_search_server() {
         let errors = odeon.validate(sink(server, "t", json!({"connection.url": url}))).await;
         assert!(errors.starts_with("connection.url: ") && errors.contains(expected), "{errors}");
     }
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn a_full_replica_identity_and_a_snapshot_replace_a_stored_placeholder() {
+    let (server, odeon) = start().await;
+    let database = SourceDatabase::Postgres(Postgres::start_with(&[], None).await);
+    let create = "CREATE TABLE t (id int PRIMARY KEY, v int, w text); ALTER TABLE t ALTER w SET STORAGE EXTERNAL;
+                  INSERT INTO t VALUES (1, 0, repeat('x', 5000))";
+    database.sql(create).await;
+    let topic = "toast.public.t";
+    odeon.create_topic(topic, 1).await;
+    odeon.create("source", database.source("toast", database.port())).await;
+    let changes = json!({
+        "key.converter.schemas.enable": "true",
+        "value.converter.schemas.enable": "true",
+        "transforms": "key",
+        "transforms.key.type": "ExtractField$Key",
+        "transforms.key.field": "id",
+    });
+    odeon.create("toast", sink(server, topic, changes)).await;
+    wait_until("the snapshot", async || !odeon.consume_all(topic).await.is_empty()).await;
+    database.sql("UPDATE t SET v = 1").await;
+    let report = odeon.wait_reported("toast", "REPLICA IDENTITY FULL, and take a snapshot").await;
+    database.sql("ALTER TABLE t REPLICA IDENTITY FULL").await;
+    odeon.run_printed(&format!("`odeon connector snapshot source public.t` {report}")).await;
+    for number in [1, 2] {
+        let row = json!({"id": 1, "v": number, "w": "x".repeat(5000)});
+        wait_until("the row", async || written(&odeon, "toast", topic).await["1"]["after"] == row)
+            .await;
+        database.sql("UPDATE t SET v = 2").await;
+    }
+    odeon.wait_unreported("toast", "lack the value").await;
 }

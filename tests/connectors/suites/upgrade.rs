@@ -1,4 +1,4 @@
-//! Connectors that release 0.1.0 has stored resume on the current binary.
+//! Connectors that an earlier release has stored resume on the current binary.
 //!
 //! The released node is killed, more data arrives, and the current binary starts on the same directory. Nothing may be
 //! missing afterwards, and nothing repeated where the connector is exactly-once.

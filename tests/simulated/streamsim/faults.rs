@@ -128,7 +128,15 @@ impl Run {
 
     /// Checks the results, and that the instances' stores have them too. Returns a summary of the history.
     async fn check(&self) -> Result<Vec<(u64, u64, u64)>, String> {
-        self.simulation.check().await?;
+        let outcome = self.simulation.check().await;
+        for process in &self.processes {
+            for task in process.application.status().tasks.values() {
+                if let Some(Error::Torn(reason)) = &task.error {
+                    return Err(format!("wrong result in a restored store: {reason}"));
+                }
+            }
+        }
+        outcome?;
         let running =
             || self.processes.iter().map(|process| process.tasks_in(Phase::Running)).sum::<usize>();
         self.simulation.until("all tasks run", || async { running() == 4 }).await;

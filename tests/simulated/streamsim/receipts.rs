@@ -62,6 +62,46 @@ async fn start_host(site: Site) -> Process {
     site.start_with(config, start).await.unwrap()
 }
 
+/// Passes a command on to the order with its key, and replies when that has.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Agent(());
+
+const ASK: Call<Agent, (String, Command), (u32, u32)> =
+    Call::new("ask", |_, _| None).concurrency(1).timeout(HOUR);
+
+impl DurableActor for Agent {
+    type Key = String;
+    type Command = Option<Command>;
+    type Reply = ();
+
+    fn handle(
+        &mut self,
+        command: Option<Command>,
+        effects: &mut Effects<'_, Self>,
+    ) -> Result<(), BoxError> {
+        let key = effects.key().clone();
+        command.map_or(Ok(()), |command| effects.reply_after(&ASK, (key, command)))
+    }
+}
+
+#[test]
+fn asks_that_wait_for_later_replies_hold_no_slot() {
+    simulate(1, 0, async |simulation| {
+        let _orders = start_host(simulation.site("orders")).await;
+        let agents = || Durable::<Agent>::new("agents").partitions(1).asks(&ASK, &orders());
+        let start = move |client, config| async move {
+            agents().configure(|_| config).start(&client).await
+        };
+        let config = Config::default().commit_interval(SECOND / 200);
+        let _agents = simulation.site("agents").start_with(config, start).await.unwrap();
+        let caller = agents().connect(&simulation.client).await.unwrap();
+        for key in ["a", "b", "c"] {
+            caller.tell(key, Some(Command::Place)).await.unwrap();
+        }
+        assert_eq!(caller.ask("c", Some(Command::Charged)).await, Ok(()));
+    });
+}
+
 #[test]
 fn one_ask_gets_its_receipt_through_ten_kills_and_so_does_a_caller_that_reconnects() {
     simulate(1, 0, async |simulation| {

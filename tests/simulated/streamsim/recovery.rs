@@ -26,11 +26,18 @@ struct OldItem {
     order: u32,
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Item {
     order: u32,
     #[serde(default)]
     currency: String,
+}
+
+/// Its new field is set.
+impl Default for Item {
+    fn default() -> Self {
+        Self { order: 0, currency: "EUR".to_owned() }
+    }
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use odeon_client::Record;
+use odeon_client::{ConfigChange, Isolation, OffsetSpec, Record, TopicPartition};
 use odeon_streams::{BigEndian, Config, Phase, Plan, Topic, Topology, Tumbling};
 
 use super::process::Process;
@@ -57,6 +57,52 @@ fn a_restore_keeps_the_open_windows_of_old_input_and_drops_expired_ones() {
         until_windows(&simulation, &second, &[(900_000, 13)]).await;
         assert!(second.restored() > 0);
     });
+}
+
+#[test]
+fn a_changelog_keeps_an_idle_window_and_is_purged_unless_an_operator_has_set_its_retention() {
+    for (retention, purged) in [("-1", 1), ("999000000", 0)] {
+        simulate(1, 0, async move |simulation| {
+            let (admin, changelog) = (simulation.client.admin(), "app-seconds-changelog");
+            let start = async || {
+                let config = Config::default().maintenance_interval(SECOND);
+                simulation.site("new").start(&counts_by_second(), config).await.unwrap()
+            };
+            let first = start().await;
+            send(&simulation, 1_000).await;
+            until_windows(&simulation, &first, &[(1_000, 1)]).await;
+            first.application.stop().await.unwrap();
+            if retention != "-1" {
+                let change = ConfigChange::Set("retention.ms".into(), retention.into());
+                admin.alter_topic_configs(changelog, &[change]).await.unwrap();
+            }
+            simulation.clock.sleep(SECOND).await;
+            simulation.time.shift_wall_ms(3 * 86_400_000);
+
+            let second = start().await;
+            until_windows(&simulation, &second, &[(1_000, 1)]).await;
+            let configs = admin.topic_configs(changelog).await.unwrap();
+            let found = configs.iter().find(|entry| entry.name == "retention.ms").unwrap();
+            assert_eq!(found.value.as_deref(), Some(retention));
+            let log_start = async || {
+                let wanted = [(TopicPartition::new(changelog, 0), OffsetSpec::Earliest)].into();
+                let found = admin.list_offsets(&wanted, Isolation::ReadUncommitted).await.unwrap();
+                found.into_values().flatten().next().unwrap().offset
+            };
+            simulation.clock.sleep(2 * SECOND).await;
+            assert_eq!(log_start().await, 0);
+            send(&simulation, 900_000).await;
+            until_windows(&simulation, &second, &[(900_000, 1)]).await;
+            simulation.clock.sleep(2 * SECOND).await;
+            assert_eq!(log_start().await, purged);
+            second.application.stop().await.unwrap();
+
+            // The state is not torn if retention deletes even the last commit's record.
+            let all = [(TopicPartition::new(changelog, 0), -1)].into();
+            admin.delete_records(&all).await.unwrap();
+            simulation.until_running(&start().await, 2).await;
+        });
+    }
 }
 
 /// Counts the lines of each second after one or two repartitions. The line `gate` fails until `is_open` is set.

@@ -117,6 +117,7 @@ async fn an_operator_sees_an_actor_skips_a_held_command_and_sends_each_dead_lett
     until("the actor continues", || show()["state"]["coins"]["2"] == 3);
     assert!(shell.fails("actor skip tills 7 --key-type u64", 1).contains("holds no command"));
     assert!(shell.fails("actor show tills x --key-type u64", 2).contains("--key-type"));
+    assert!(shell.fails("actor show nope ann", 1).contains("`odeon actor list`"));
 
     shell.fails("actor cancel tills --execute", 2);
     assert!(shell.ok("actor cancel tills --all", "").contains("would cancel 2 calls"));
@@ -129,5 +130,25 @@ async fn an_operator_sees_an_actor_skips_a_held_command_and_sends_each_dead_lett
         show()["state"]["coins"]["2"] == 1003 && list("tills")["total"] == 1
     });
     assert!(shell.fails(&cancel, 1).contains("no pending call"));
+    host.stop().await.unwrap();
+    Box::pin(accept_a_torn_state(&shell, &client, &tills)).await;
+}
+
+async fn accept_a_torn_state(shell: &Shell, client: &Client, tills: &Durable<Till>) {
+    assert!(shell.ok("actor accept tills --execute", "").contains("no task waits"));
+    assert!(shell.fails("actor accept tils", 1).contains("no actors"));
+    // A change that no commit includes.
+    let deletion = Record::to("tills-state-changelog").key(7_u64.to_be_bytes().to_vec());
+    client.producer(Default::default()).unwrap().send(deletion).await.unwrap();
+    let (host, caller) = (tills.start(client).await.unwrap(), tills.connect(client).await.unwrap());
+    caller.tell(7_u64, Command::Add(5)).await.unwrap();
+    let report = || shell.json("actor accept tills --json")["tasks"][0].clone();
+    until("the task has reported", || report()["keys"][0] == "0x0000000000000007");
+    assert!(format!("{:?}", host.status()).contains("`odeon actor accept tills`"));
+    assert!(shell.ok("actor accept tills", "").contains("would accept the state of 1 task"));
+    assert_eq!(report()["is_accepted"], false);
+    assert!(shell.ok("actor accept tills --execute", "").contains("accepted the state of 1 task"));
+    caller.ask(7_u64, Command::Add(1)).await.unwrap();
+    assert_eq!(shell.json("actor show tills 7 --key-type u64 --json")["state"]["coins"]["2"], 6);
     host.stop().await.unwrap();
 }

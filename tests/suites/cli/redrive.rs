@@ -78,6 +78,14 @@ fn a_record_is_sent_once_however_many_letters_name_it() {
     fail(&shell, 0, "1234=0", "timestamp=5");
     assert_eq!(redrive(&shell, ""), 3);
     assert_eq!(read(&shell, "prices", 0), "1234=56789,".repeat(3) + "1234=0,");
+
+    // Connect's letters: a sink's, a truncated one and a source's.
+    for more in ["offset=7", "offset=8 -H __connect.errors.truncated.from.bytes=9", "stage=x"] {
+        let headers = format!("-H __connect.errors.topic=other -H __connect.errors.{more}");
+        shell.ok(&format!("produce dead -K = {headers}"), "k=v");
+    }
+    assert_eq!(redrive(&shell, ""), 1);
+    assert_eq!(read(&shell, "other", 0), "k=v,");
 }
 
 #[test]

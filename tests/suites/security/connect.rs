@@ -15,6 +15,8 @@ use super::pki::{Pki, until};
 use crate::cli::odeon;
 
 mod converters;
+mod copies;
+mod own_worker;
 mod site;
 
 use site::{Site, login, secured, with_worker};

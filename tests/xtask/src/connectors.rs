@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
     /// The rows in the largest table of `chaos` when its snapshot starts
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(2_000..=100_000))]
     rows: u32,
-    /// The rows in the snapshot of `bench`
+    /// The rows in the snapshot of `bench`, and in the table of `copy bench`
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(2_000..))]
     bench_rows: u32,
     /// Whether the records of `bench` carry their JSON schemas
@@ -37,17 +37,17 @@ pub(crate) struct Arguments {
     /// Run `search` against this major version of Elasticsearch instead of OpenSearch
     #[arg(long, value_parser = clap::value_parser!(u8).range(7..=9))]
     elasticsearch: Option<u8>,
-    /// The number of seeds that `generated` runs
+    /// The number of seeds that `generated` and `copy` run
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// The first seed of `generated`. It also chooses what `chaos` kills, and when
+    /// The first seed of `generated` and `copy`. It also chooses what `chaos` kills, and when
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Suite {
-    /// What CI runs: a few seeds of `generated`, and small pipelines for SQL, MQTT, S3 and HTTP
+    /// What CI runs: a few seeds of `generated`, and small pipelines for `odeon copy`, SQL, MQTT, S3 and HTTP
     Quick,
     /// Change data capture from PostgreSQL
     Postgres,
@@ -67,7 +67,9 @@ enum Suite {
     Mqtt,
     /// Random tables, writes and DDL through change data capture, the converters and the SQL sink
     Generated,
-    /// Connectors that release 0.1.0 has stored; builds it unless ODEON_RELEASED_BINARY is set
+    /// `odeon copy`: repairs, guards, setup and random tables. The filter `bench` measures it instead
+    Copy,
+    /// Connectors that a release has stored: ODEON_RELEASED_BINARY, or else 0.1.0, which it builds
     Upgrade,
     /// The test harness itself
     Servers,
@@ -86,6 +88,7 @@ impl Suite {
             Self::Mysql => &[MySql, MariaDb],
             Self::Sql => &[Postgres, Server::PostGis, MySql, MariaDb],
             Self::Generated => &[Postgres, MySql, MariaDb],
+            Self::Copy => &[Postgres, MySql, MariaDb, Sysbench],
             Self::Search => &[OpenSearch],
             Self::S3 => &[Minio],
             Self::Parquet => &[Minio, Server::Pyarrow],
@@ -103,6 +106,8 @@ impl Suite {
         let rest = match self {
             _ if name.contains("upgrade") => (self == Self::Upgrade).then_some(name),
             _ if name.starts_with("s3::parquet::") => (self == Self::Parquet).then_some(name),
+            Self::Copy if name.starts_with("copy::bench::") && filter != "bench" => None,
+            Self::Copy if filter == "bench" => name.starts_with("copy::bench::").then_some(name),
             Self::Generated => name.contains("generated").then_some(name),
             _ => name.strip_prefix(&format!("{self:?}::").to_lowercase()),
         };
@@ -149,9 +154,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return Err(format!("the suite has no test whose name contains '{filter}'").into());
     }
 
+    let is_single = names.len() == 1;
     let mut command = Command::new(tests);
     command.args(["--ignored", "--exact"]).args(names);
-    if matches!(arguments.suite, Some(Suite::Generated | Suite::Chaos | Suite::Bench)) {
+    if is_single || matches!(arguments.suite, Some(Suite::Generated | Suite::Chaos | Suite::Bench))
+    {
         command.args(["--nocapture", "--test-threads=1"]);
     }
     command.current_dir(sh::root().join("tests/connectors"));

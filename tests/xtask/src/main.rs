@@ -26,6 +26,7 @@ mod groups;
 mod kerberos;
 mod mirror;
 mod monitoring;
+mod new_projects;
 mod nodes;
 mod package;
 mod portable;
@@ -107,6 +108,8 @@ enum Command {
     CrashQuick,
     /// Run the README's commands and the first steps of the manual's pages from their own text, in reading order
     Manual,
+    /// Build, test and run the projects of `odeon new` outside the checkout, from its last commit
+    NewProjects,
     /// Run the manual's procedures from its own text, on a secured cluster with clients and a connector
     Procedures(procedures::Arguments),
     /// Log in with Kerberos: the Java client and librdkafka, against a KDC on the loopback interface
@@ -261,6 +264,7 @@ fn main() -> ExitCode {
         Command::Streams(suite) => streams::run(&suite),
         Command::StreamsTwin { crash } => streams::twin(crash),
         Command::Monitoring(arguments) => monitoring::run(&arguments),
+        Command::NewProjects => new_projects::run(),
         Command::Manual => procedures::manual(),
         Command::Procedures(arguments) => procedures::run(&arguments),
         Command::Kerberos(arguments) => kerberos::run(&arguments),

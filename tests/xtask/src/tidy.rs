@@ -78,8 +78,12 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("odeon-connect-postgres", &["connect-cdc", "connect"]),
     ("odeon-connect-mysql", &["connect-cdc", "connect"]),
     ("odeon-connect-sql", &["connect-postgres", "connect-mysql", "connect-cdc", "connect"]),
+    (
+        "odeon-connect-copy",
+        &["connect-sql", "connect-postgres", "connect-mysql", "connect-cdc", "connect"],
+    ),
     ("odeon-connect-http", &["connect"]),
-    ("odeon-connect-search", &["connect-http", "connect"]),
+    ("odeon-connect-search", &["connect-http", "connect-cdc", "connect"]),
     ("odeon-connect-s3", &["connect", "formats"]),
     ("odeon-connect-mqtt", &["connect"]),
     ("odeon-streams-pending", &["client"]),
@@ -118,6 +122,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "console",
             "gateway",
+            "connect-copy",
             "connect-sql",
             "connect-search",
             "connect-s3",
@@ -146,9 +151,25 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "odeon",
         &[
-            "node", "mirror", "streams", "console", "gateway", "formats", "connect", "client",
-            "actors", "security", "metadata", "log", "kernel", "tls", "sasl", "records",
-            "protocol", "model",
+            "node",
+            "mirror",
+            "streams",
+            "console",
+            "gateway",
+            "formats",
+            "connect-copy",
+            "connect",
+            "client",
+            "actors",
+            "security",
+            "metadata",
+            "log",
+            "kernel",
+            "tls",
+            "sasl",
+            "records",
+            "protocol",
+            "model",
         ],
     ),
     ("odeon-testing", &["node", "connect", "client", "kernel", "tls"]),
@@ -168,7 +189,7 @@ const LAYERS: &[(&[&str], &str)] = &[
     (
         &["actors/connect/src/"],
         "limits access api tls connectors registry failure plugin providers config reference authorization topics \
-         positions control host shared rights task worker rest",
+         positions control host shared rights task worker rest process program",
     ),
 ];
 

@@ -58,12 +58,8 @@ impl Value {
             // Serde quotes the string that it found, which may be the whole record.
             let message = error.to_string();
             let message = message.rsplit_once(" at line ").map_or(&*message, |(start, _)| start);
-            DataError::new(match message.rsplit_once(", expected ") {
-                Some((_, expected)) => {
-                    format!("the value does not fit the Rust type: expected {expected}")
-                }
-                None => format!("the value does not fit the Rust type: {message}"),
-            })
+            let detail = message.rfind(", expected ").map_or(message, |at| &message[at + 2..]);
+            DataError::misfit(detail, |value| value.to_serde::<T>().is_ok())
         })
     }
 }

@@ -99,6 +99,12 @@ impl<T: Into<Data>> From<Option<T>> for Data {
     }
 }
 
+impl From<&String> for Data {
+    fn from(value: &String) -> Self {
+        value.as_str().into()
+    }
+}
+
 macro_rules! from {
     ($($from:ty => $kind:ident),*) => {$(
         impl From<$from> for Data {
@@ -149,11 +155,30 @@ pub struct Record {
     pub headers: Vec<Header>,
 }
 
+/// A topic's name: a `&String`, or anything that converts into `Arc<str>`. The compiler infers `Marker`, which only
+/// keeps the two implementations apart.
+pub trait IntoTopic<Marker> {
+    /// Converts the name.
+    fn into_topic(self) -> Arc<str>;
+}
+
+impl<T: Into<Arc<str>>> IntoTopic<()> for T {
+    fn into_topic(self) -> Arc<str> {
+        self.into()
+    }
+}
+
+impl IntoTopic<String> for &String {
+    fn into_topic(self) -> Arc<str> {
+        self.as_str().into()
+    }
+}
+
 impl Record {
     /// Creates a record for a topic, with a null key and value.
-    pub fn to(topic: impl Into<Arc<str>>) -> Self {
+    pub fn to<Marker>(topic: impl IntoTopic<Marker>) -> Self {
         Self {
-            topic: topic.into(),
+            topic: topic.into_topic(),
             partition: None,
             offset: None,
             timestamp_ms: None,

@@ -10,11 +10,15 @@ use odeon_kernel::{Ambient, SharedClock, locks};
 use serde_json::Value as Json;
 use tokio::sync::mpsc;
 
+use super::copies::{TableStatus, Tables};
+use super::obstacle::Obstacles;
 use super::signal::Inbox;
 use super::{
     Bookmark, ConnectError, LogState, Position, Reply, Report, Result, Signal, SinkRequest,
 };
 use crate::access::Access;
+
+mod topics;
 
 /// The least time that the worker gets for a sink's request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,6 +42,8 @@ pub struct TaskContext {
     sink_requests: Option<mpsc::Sender<SinkRequest>>,
     is_unbuffered: Arc<AtomicBool>,
     skipped_topic: Arc<Mutex<Option<Arc<str>>>>,
+    sink_state: Arc<Mutex<topics::SinkState>>,
+    obstacles: Arc<Mutex<Obstacles>>,
 }
 
 impl TaskContext {
@@ -59,6 +65,8 @@ impl TaskContext {
             sink_requests: None,
             is_unbuffered: Arc::default(),
             skipped_topic: Arc::default(),
+            sink_state: Arc::default(),
+            obstacles: Arc::default(),
         }
     }
 
@@ -153,6 +161,22 @@ impl TaskContext {
         locks::lock(&self.report).set_problems(problems);
     }
 
+    /// Replaces the tables in the status of a copy's task, or in the response to its validation.
+    #[doc(hidden)]
+    pub fn set_tables(&self, tables: Vec<TableStatus>) {
+        let tables = Tables::bounded(tables);
+        locks::lock(&self.report).tables = Some(tables);
+    }
+
+    /// Queues a signal from a copy's sink for its source, and does not wait for the outcome.
+    ///
+    /// # Errors
+    /// The sink has no source that its users may alter, too many signals are queued, or the cluster does not respond.
+    #[doc(hidden)]
+    pub async fn signal_source(&self, signal: String) -> Result<()> {
+        self.request(|reply| SinkRequest::SignalSource(signal, reply)).await
+    }
+
     pub(crate) fn note_skipped(&self, topic: &Arc<str>) {
         locks::lock(&self.skipped_topic).get_or_insert_with(|| Arc::clone(topic));
     }
@@ -200,7 +224,8 @@ impl TaskContext {
     }
 
     /// Returns the first value that a task of this sink has given for `subject`. It is stored until the connector is
-    /// deleted, for facts about the target's data that the target cannot store.
+    /// deleted, for facts about the target's data that the target cannot store. An empty value is not stored. Each
+    /// kind of subject, which ends at its first colon, has its own limit.
     ///
     /// # Errors
     /// The cluster does not respond, or this is not the context of a running sink.

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use odeon_connect_data::Misfit;
+
 /// The result of a call into a connector.
 pub type Result<T, E = ConnectError> = std::result::Result<T, E>;
 
@@ -12,21 +14,23 @@ pub type Result<T, E = ConnectError> = std::result::Result<T, E>;
 ///
 /// A problem with a single record is not an error of the call:
 /// see [`SinkRecord::reject`](crate::SinkRecord::reject) and [`SourceBatch::reject`](crate::SourceBatch::reject).
+/// If a sink's `put` returns the error of [`to_serde`](crate::Data::to_serde), the worker finds the bad record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConnectError {
     message: String,
     is_fatal: bool,
+    pub(crate) misfit: Option<Misfit>,
 }
 
 impl ConnectError {
     /// An error that may pass. The task restarts with backoff from its last committed position.
     pub fn retriable(message: impl fmt::Display) -> Self {
-        Self { message: message.to_string(), is_fatal: false }
+        Self { message: message.to_string(), is_fatal: false, misfit: None }
     }
 
     /// An error that needs an operator. The task stays `FAILED` until it is restarted or reconfigured.
     pub fn fatal(message: impl fmt::Display) -> Self {
-        Self { message: message.to_string(), is_fatal: true }
+        Self { message: message.to_string(), is_fatal: true, misfit: None }
     }
 
     /// Converts a boxed error, as in `.map_err(ConnectError::boxed)?`. It is retriable unless it holds a fatal
@@ -59,7 +63,7 @@ impl<E: std::error::Error> From<E> for ConnectError {
                 message = format!("{message}: {cause}");
             }
         }
-        Self::retriable(message)
+        Self { misfit: Misfit::find(&error), ..Self::retriable(message) }
     }
 }
 

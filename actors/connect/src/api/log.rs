@@ -44,6 +44,11 @@ pub(crate) enum SinkRequest {
     Inspect(TopicPartition, Option<Bookmark>, Reply<LogState>),
     /// A subject and its value.
     Pin(String, String, Reply<String>),
+    CountPartitions(String, Reply<usize>),
+    /// A topic and its problem.
+    Report(String, String, Reply<()>),
+    Acknowledge(String, Reply<()>),
+    SignalSource(String, Reply<()>),
 }
 
 /// Stops a sink that identifies records by their offsets before a recreated topic overwrites the older records.
@@ -64,8 +69,11 @@ impl OffsetKeys {
         if last.is_some_and(|last| last < record.offset) {
             return Ok(());
         }
+        // After a failure, the next record is compared again.
+        self.checked.remove(partition);
         let (topic, id) = (&partition.topic, task.inspect_log(partition, None).await?.topic_id);
         if task.pin(&format!("topic:{topic}"), &id).await? == id {
+            self.checked.insert(partition.clone(), record.offset);
             return Ok(());
         }
         Err(ConnectError::fatal(format!(

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::copies::Tables;
+
 /// The longest progress text, in bytes.
 const MAX_PROGRESS_BYTES: usize = 500;
 /// The most counters of one task.
@@ -21,11 +23,13 @@ pub(crate) struct Report {
     pub(crate) counts: BTreeMap<String, u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) problems: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tables: Option<Tables>,
 }
 
 impl Report {
     pub(crate) fn is_empty(&self) -> bool {
-        self.progress.is_none() && self.counts.is_empty() && self.problems.is_empty()
+        *self == Self::default()
     }
 
     pub(super) fn set_progress(&mut self, mut text: String) {
@@ -41,6 +45,14 @@ impl Report {
         }
         problems.extend((others > 0).then(|| format!("and {others} more")));
         self.problems = problems;
+    }
+
+    /// Adds the problems that the worker has found.
+    pub(crate) fn with_problems(mut self, found: &[String]) -> Self {
+        if !found.is_empty() {
+            self.set_problems([found, self.problems.as_slice()].concat());
+        }
+        self
     }
 
     /// The problems, as the node's health shows them.

@@ -240,6 +240,20 @@ pub enum SourceMessage {
     Close(Reply<()>),
 }
 
+impl SourceMessage {
+    /// Replies as the default methods of [`Source`] do, for the messages that an actor has no use for.
+    /// `Poll` has no default and fails the task.
+    pub fn reply_with_default(self) {
+        match self {
+            Self::Committed(_, reply) | Self::Close(reply) => reply.send(Ok(())),
+            Self::Poll(reply) => {
+                let message = "the source does not handle SourceMessage::Poll";
+                reply.send(Err(super::ConnectError::fatal(message)));
+            }
+        }
+    }
+}
+
 impl ractor::Message for SourceMessage {}
 
 #[cfg(feature = "actix")]

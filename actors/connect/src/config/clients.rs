@@ -135,6 +135,8 @@ pub(crate) struct ConsumerKeys {
     heartbeat_interval_ms: Option<u32>,
     /// How long the task may go without polling, in milliseconds. Default: 300000.
     max_poll_interval_ms: Option<u32>,
+    /// How often new topics and partitions are looked up, in milliseconds, within 500 to 10000. Default: 10000.
+    pub(crate) metadata_max_age_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
@@ -245,6 +247,7 @@ pub(super) fn why_ignored(client: &str, key: &str, value: &str) -> Option<&'stat
         _ if key.ends_with("serializer") && value.contains(".serialization.bytearray") => {
             "clients always pass the converters' bytes"
         }
+        ("metadata.max.age.ms", _) if client == "consumer" => return None,
         _ if is_tuning => "the worker's clients do not have this tuning setting",
         _ => return None,
     })

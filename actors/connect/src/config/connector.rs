@@ -34,6 +34,21 @@ pub(crate) struct Part {
     pub(crate) is_default: bool,
 }
 
+impl Part {
+    /// Replaces a default key or value converter: see [`Plugin::plain_json`](crate::Plugin::plain_json).
+    pub(crate) fn default_to_plain_json(&mut self) {
+        let (class, settings): (_, &[(&str, &str)]) = match (self.is_default, &*self.class_key) {
+            (true, "key.converter") => ("org.apache.kafka.connect.storage.StringConverter", &[]),
+            (true, "value.converter") => {
+                ("org.apache.kafka.connect.json.JsonConverter", &[("schemas.enable", "false")])
+            }
+            _ => return,
+        };
+        self.class = class.to_owned();
+        self.properties = settings.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+    }
+}
+
 /// The key, value and header converters, then the predicates, then the transforms.
 pub(crate) fn parts(properties: &Properties, worker: &WorkerConfig) -> Vec<Part> {
     let part = |kind, from: &Properties, class_key: String, prefix: String| Part {

@@ -30,7 +30,8 @@ pub(crate) struct CommonKeys {
     /// Names for predicates, each configured under `predicates.NAME.` and attached by `transforms.NAME.predicate`.
     #[serde(default)]
     pub(crate) predicates: Vec<String>,
-    /// What a bad record does: `none` fails the task, `all` skips the record, counts it and reports it.
+    /// What a bad record does: `none` fails the task, `all` skips, counts and reports it. If the key is not set, a
+    /// connector with several topics continues with the others where it can.
     #[serde(default)]
     pub(crate) errors_tolerance: Tolerance,
     /// How long a connector may keep returning errors before its task stays `FAILED`, in milliseconds. -1 retries

@@ -7,6 +7,7 @@ use super::clients::why_ignored;
 use super::connector::{Direction, Part, parts};
 use super::keys::{CommonKeys, ExactlyOnce, SinkKeys, SourceKeys, StepKeys, Tolerance};
 use super::{ConnectorConfig, WorkerConfig, prefixed};
+use crate::api::copies::Tables;
 use crate::plugin::{PluginInfo, PluginKind};
 
 /// Kafka's keys that have no effect here, and why.
@@ -28,6 +29,8 @@ pub(crate) struct Review {
     pub(crate) classes: Vec<String>,
     /// `None` if the worker's own keys are invalid.
     pub(crate) config: Option<ConnectorConfig>,
+    /// The tables that the check of a copy's source has found.
+    pub(crate) tables: Option<Tables>,
 }
 
 /// Finds a plugin, or explains which ones exist.
@@ -84,6 +87,7 @@ pub(crate) fn review(
         warnings: Vec::new(),
         classes: vec![connector.class.clone()],
         config: parsed.ok(),
+        tables: None,
     };
     review.errors.extend(check(&connector.keys, properties));
     review.add_keys(connector.short_name(), "", connector.keys.clone());

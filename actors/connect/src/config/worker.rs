@@ -209,6 +209,18 @@ impl WorkerConfig {
         Ok(config)
     }
 
+    /// Like [`WorkerConfig::new`], but logs the warnings and returns the errors as one line.
+    #[doc(hidden)]
+    pub fn load(properties: &Properties, data_dirs: &[PathBuf]) -> Result<Self, String> {
+        let config = Self::new(properties, data_dirs).map_err(|errors| {
+            errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+        })?;
+        for warning in config.warnings() {
+            tracing::warn!("Connect worker setting {warning}");
+        }
+        Ok(config)
+    }
+
     /// Settings that were accepted and have no effect, each with the reason.
     pub fn warnings(&self) -> &[String] {
         &self.warnings

@@ -14,6 +14,7 @@ mod handles;
 mod listing;
 mod rewrites;
 mod scan;
+mod writers;
 
 use std::collections::VecDeque;
 use std::io;
@@ -34,9 +35,12 @@ use fingerprint::Fingerprint;
 use followed::{Followed, Now};
 use handles::Handles;
 use listing::{Listing, Patterns};
+use writers::Writers;
 
 /// How long a file must be unchanged to count as idle, unless `complete.after.ms` is set.
 const IDLE_AFTER: Duration = Duration::from_secs(5);
+/// How long a writer may pause inside a CSV row before that is a problem.
+const REPORT_WRITER_AFTER: Duration = Duration::from_secs(600);
 /// Each time this many more directory entries are listed, the time between scans grows by `poll.interval.ms`.
 const ENTRIES_PER_INTERVAL: usize = 500;
 /// What a file adds to a batch besides its text: a position, and the time to open it.
@@ -52,6 +56,7 @@ pub(crate) struct FileSource {
     parser: Parser,
     output: Output,
     handles: Handles,
+    writers: Writers,
     /// Sorted by origin, and then in the order of reading.
     files: Vec<Followed>,
     next_generation: u64,
@@ -101,6 +106,7 @@ impl Source for FileSource {
             parser: config.parser().map_err(ConnectError::fatal)?,
             output: Output::new(&config.topic, None),
             handles: Handles::new(Arc::clone(&access)),
+            writers: Writers::default(),
             clock: Arc::clone(task.clock()),
             scanned_at: Now::of(task.clock()),
             config,
@@ -125,6 +131,7 @@ impl Source for FileSource {
     async fn poll(&mut self) -> Result<SourceBatch> {
         if self.clock.monotonic() >= self.next_scan {
             let entries = self.scan()?;
+            self.task.set_problems(self.problems());
             let intervals = (1 + entries / ENTRIES_PER_INTERVAL) as u32;
             let interval = Duration::from_millis(self.config.poll_interval_ms.into());
             self.next_scan = self.clock.monotonic() + interval * intervals;
@@ -146,6 +153,30 @@ impl Source for FileSource {
 }
 
 impl FileSource {
+    /// Names the CSV files that wait although they are idle.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let Format::Csv(options) = &self.parser.format else { return Vec::new() };
+        let knows_header = options.header_line.is_some()
+            || !options.columns.is_empty()
+            || self.files.iter().any(|file| file.cursor.csv.is_some());
+        let problem = |file: &Followed| {
+            let is_stuck = self.config.complete_after_ms.is_none_or(|ms| ms < 0)
+                && file.time_since(file.stamp.modified, self.scanned_at) >= REPORT_WRITER_AFTER;
+            let cause = match file.stalled? {
+                End::Open if is_stuck => {
+                    "waits for its writer to continue; set complete.after.ms to a time after which it is complete"
+                }
+                End::Idle | End::Complete if !knows_header => {
+                    "has no row below its first, which is taken as the header; set csv.columns if it is data, or \
+                     csv.header.line=1 if it is the header"
+                }
+                _ => return None,
+            };
+            Some(format!("{:?} {cause}", followed::display(&file.path, &self.access)))
+        };
+        self.files.iter().filter(|file| file.unread() > 0).filter_map(problem).collect()
+    }
+
     /// Reads a family's files in order, until the batch is full or a file has to wait.
     fn read_family(&mut self, family: Range<usize>) -> io::Result<()> {
         for index in family.clone() {
@@ -220,6 +251,12 @@ impl FileSource {
             };
             let text = chunk.text();
             let is_last = start + text.len() as u64 == seen.length;
+            let is_paused = is_last
+                && end == End::Idle
+                && matches!(self.parser.format, Format::Csv(_))
+                && !matches!(text[..], [.., b'\n' | b'\r'] | [.., b'\n' | b'\r', 0])
+                && self.writers.have_open(&file.path, &file.stamp, self.scanned_at.monotonic);
+            let end = if is_paused { End::Open } else { end };
             let chunk_end = if is_last { end } else { End::Open };
             let (cursor, output) = (&mut file.cursor, &mut self.output);
             if let Err(reason) = self.parser.parse(&name, cursor, &text, chunk_end, output) {

@@ -13,6 +13,8 @@ use super::output::Output;
 pub(super) const CHUNK_BYTES: usize = 256 << 10;
 /// How much of an overlong line or an unreadable file goes into its rejection.
 pub(super) const EXCERPT_BYTES: usize = 1024;
+const ROW_CONTINUES: &str = "the row continues after its start was sent as a whole row, so that record is wrong; set \
+    complete.after.ms above the writer's longest pause, and reset the offsets to read the files again";
 
 /// The default of `max.line.bytes`: a little less than the default limit for a record.
 pub(super) fn default_max_line_bytes() -> u32 {
@@ -155,6 +157,7 @@ impl Parser {
                 _ if cursor.unterminated && line.text.is_empty() => {
                     Step::Take(None, line.clone(), 1)
                 }
+                Some(_) if cursor.unterminated => Step::Reject(ROW_CONTINUES.into()),
                 Some(rows) => rows.read(&mut lines, line.clone()),
                 None if matches!(self.format, Format::LossyLines) => {
                     let text = lines.decode(&line).inspect_err(|_| lossy_lines += 1);

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Assignment, ConnectorRecord, Entry, State, Target, TaskId, TaskState, WorkerRecord};
+use super::{
+    Assignment, ConnectorRecord, Entry, State, Target, TaskId, TaskState, WorkerRecord, denials,
+};
 use crate::limits::{MAX_TASKS_PER_WORKER, STOP_TIMEOUT};
 
 /// Tasks of one connector to fence, after which their assignments are deleted.
@@ -36,7 +38,7 @@ pub(crate) fn can_run(worker: &WorkerRecord, connector: &ConnectorRecord) -> boo
     let location = connector.location.as_ref();
     // Only a worker in a node can check the rights of a connector's users.
     let can_check = connector.users.is_empty() || worker.location.node.is_some();
-    can_check
+    (can_check || connector.may_run_outside_nodes)
         && connector.plugins.iter().all(has)
         && location.is_none_or(|one| one.admits(&worker.location))
 }
@@ -155,7 +157,9 @@ impl<'a> Round<'a> {
             if is_assigned && !self.stopped.contains(&task) {
                 continue;
             }
-            if let Some((worker, tasks)) = self.least_loaded(connector) {
+            if denials::of(state, name).is_none()
+                && let Some((worker, tasks)) = self.least_loaded(connector)
+            {
                 self.load.insert(worker, tasks + 1);
                 let assignment = Assignment {
                     worker: worker.to_owned(),

@@ -68,6 +68,10 @@ pub(crate) struct ConnectorRecord {
     /// them may. Empty if the worker that stored it has no authorizer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) users: Vec<User>,
+    /// Whether a worker outside a node may run it although it has `users`: no node had its plugins, and all of the
+    /// users could alter the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_run_outside_nodes: bool,
     /// The oldest format version among the group's workers when the connector was created. It selects the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) created_format: Option<u32>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::planner::can_run;
-use super::{ConnectorRecord, Counters, State, Target, TaskId, TaskState};
+use super::{ConnectorRecord, Counters, State, Target, TaskId, TaskState, denials};
 use crate::limits::MAX_TASKS_PER_WORKER;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,7 +55,8 @@ fn task(
     let Some((assignment, worker)) =
         assignment.and_then(|one| Some((one, state.workers.get(&one.worker)?)))
     else {
-        report.trace = why_unassigned(state, dead, connector);
+        let denial = denials::of(state, &task.connector).cloned();
+        report.trace = denial.or_else(|| why_unassigned(state, dead, connector));
         return report;
     };
     report.worker = Some(worker.name.clone());
@@ -103,6 +104,14 @@ fn why_unassigned(
             location.host,
             dir.unwrap_or_default(),
         ));
+    }
+    let allowed = ConnectorRecord { may_run_outside_nodes: true, ..connector.clone() };
+    let anywhere = ConnectorRecord { location: None, ..connector.clone() };
+    let has_worker = |record: &ConnectorRecord| live().any(|(_, worker)| can_run(worker, record));
+    if has_worker(&allowed) && !has_worker(&anywhere) {
+        let reason = "only a separate worker could run the connector, and it cannot check the owner's ACLs; an owner \
+                      with Alter on the cluster can allow that by submitting the configuration again";
+        return Some(reason.to_owned());
     }
     let plugins = connector.plugins.join(", ");
     Some(format!("no suitable worker has all of these plugins: {plugins}"))

@@ -55,6 +55,7 @@ fn connector(name: &str, class: &str, tasks: u32, location: Option<Location>) ->
         sink_group: None,
         offsets_topic: "offsets".to_owned(),
         users: Vec::new(),
+        may_run_outside_nodes: false,
         created_format: None,
     };
     Entry::Config(name.to_owned(), Some(Arc::new(record)))
@@ -391,5 +392,70 @@ proptest! {
             let (key, value) = entry.encode();
             prop_assert_eq!(Entry::decode(key.as_bytes(), value.as_deref()), Ok(Some(entry)));
         }
+    }
+}
+
+#[test]
+fn one_node_reports_a_task_that_fails_on_a_separate_worker_or_loses_it() {
+    use monitoring::Problem::{Incomplete, NotRunning};
+    let mut group = Group::default();
+    // The separate worker is the planner.
+    group.write(worker("own", &["y"], at("own")));
+    for (id, node) in [("a", 1), ("b", 2)] {
+        group.write(worker(id, &["x"], Location { node: Some(node), ..at(id) }));
+    }
+    group.write(connector("custom", "y", 1, None));
+    group.settle();
+    let reported = |group: &Group| {
+        let reports = |id| monitoring::tasks(&group.state, &group.dead, id)[0].is_ours;
+        assert_eq!(["a", "b"].map(reports), [true, false]);
+        let first = monitoring::problems(&group.state, &group.dead, "a").pop_first();
+        first.map(|((_, problem), cause)| (problem, cause))
+    };
+    assert_eq!(reported(&group), None);
+
+    let task = TaskId::new("custom", 0);
+    let mut current = group.state.status(&task).unwrap().clone();
+    current.counters.report.problems = vec!["no key".to_owned()];
+    group.write(Entry::Status(task.clone(), Some(current.clone())));
+    assert_eq!(reported(&group), Some((Incomplete, "on worker own: no key".to_owned())));
+    (current.state, current.error) = (TaskState::Failed, Some("full\ndetails".to_owned()));
+    group.write(Entry::Status(task, Some(current)));
+    assert_eq!(reported(&group), Some((NotRunning, "on worker own: full".to_owned())));
+
+    group.dead.insert("own".to_owned());
+    assert!(reported(&group).unwrap().1.contains("plugins: y"));
+    group.write(Entry::Target("custom".to_owned(), Some(Target::Paused)));
+    assert_eq!(reported(&group), None);
+}
+
+#[test]
+fn format_17_lets_a_connector_with_an_owner_run_outside_nodes() {
+    let Entry::Worker(_, Some(separate)) = worker("own", &["y"], at("own")) else { unreachable!() };
+    let older = r#""config":{},"tasks":1,"plugins":["y"],"offsets_topic":"o","users":[{"principal":"a","host":"h"}]"#;
+    for (added, expected) in [("", false), (r#","may_run_outside_nodes":true"#, true)] {
+        let record: ConnectorRecord = serde_json::from_str(&format!("{{{older}{added}}}")).unwrap();
+        assert_eq!(can_run(&separate, &record), expected);
+    }
+}
+
+#[test]
+fn a_denial_of_format_17_unassigns_a_connector_until_the_right_is_back() {
+    let mut group = Group::of(&["own"]);
+    let Entry::Config(name, Some(mut record)) = connector("c", "x", 2, None) else {
+        unreachable!()
+    };
+    Arc::make_mut(&mut record).may_run_outside_nodes = true;
+    group.write(Entry::Config(name, Some(record)));
+    group.write(connector("other", "x", 1, None));
+    for (denial, tasks) in [(None, 3), (Some("no".to_owned()), 1), (None, 3)] {
+        for entry in denials::updates(&group.state, |_| denial.clone()) {
+            group.write(entry);
+        }
+        group.settle();
+        assert_eq!(group.tasks_of("own").len(), tasks);
+        assert_eq!(status::tasks(&group.state, &group.dead, "c")[0].trace, denial);
+        assert_eq!(group.state.pins.get(&("c".into(), "odeon.denied".into())), denial.as_ref());
+        assert!(denials::updates(&group.state, |_| denial.clone()).is_empty());
     }
 }

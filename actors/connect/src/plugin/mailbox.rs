@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use odeon_connect_data::Misfit;
 use odeon_kernel::supervisor::{HostedExit, HostedGuard, MessageCounter, spawn_hosted};
 use odeon_kernel::{Ambient, clock, watch};
 use ractor::{Actor, ActorCell, SpawnErr};
@@ -14,7 +15,6 @@ use crate::failure::{Cause, Failure};
 const EXIT_REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Holds why an actor ended, once it has.
-#[cfg(feature = "actix")]
 pub(super) type Exit = watch::Sender<Option<Failure>>;
 
 /// See [`Plugin::inject_crashes`](crate::Plugin::inject_crashes).
@@ -24,13 +24,12 @@ pub(super) type ShouldCrash = Arc<dyn Fn() -> bool + Send + Sync>;
 pub(crate) struct Mailbox<M> {
     send: Box<dyn Fn(M) + Send + Sync>,
     exit: watch::Receiver<Option<Failure>>,
-    /// The ractor actor and its monitor; `None` for an actix actor, which ends with its thread.
+    /// The ractor actor and its monitor; `None` for an actix actor or a function, which ends with its thread.
     cells: Option<(ActorCell, HostedGuard)>,
     should_crash: Option<ShouldCrash>,
 }
 
 impl<M: Send + 'static> Mailbox<M> {
-    #[cfg(feature = "actix")]
     pub(super) fn new(send: impl Fn(M) + Send + Sync + 'static, exit: &Exit) -> Self {
         Self { send: Box::new(send), exit: exit.subscribe(), cells: None, should_crash: None }
     }
@@ -123,7 +122,12 @@ fn failure_of(exit: HostedExit) -> Failure {
         Ok(reason) => Failure::crash(format!("the connector's actor stopped: {reason}")),
         Err(error) => match ConnectError::from_boxed(&*error) {
             Some(error) => error.into(),
-            None => Failure::crash(format!("the connector panicked or failed: {error}")),
+            None => match Misfit::find(&*error) {
+                Some(misfit) => {
+                    Failure { misfit: Some(misfit), ..Failure::crash(error.to_string()) }
+                }
+                None => Failure::crash(format!("the connector panicked or failed: {error}")),
+            },
         },
     }
 }

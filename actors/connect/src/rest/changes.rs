@@ -13,7 +13,7 @@ use super::{
 use crate::authorization::User;
 use crate::config::connector::Direction;
 use crate::control::planner::can_run;
-use crate::control::{ConnectorRecord, Entry, Location, Target, TaskId};
+use crate::control::{ConnectorRecord, Entry, Location, Target, TaskId, WorkerRecord};
 use crate::limits::MAX_CONNECTORS;
 use crate::rights::Rights;
 use crate::shared::Shared;
@@ -133,6 +133,9 @@ async fn store(
         old.as_ref().map(|old| &*old.value),
     ));
     let rights = Rights::of_connector(worker, &record.users);
+    if record.may_run_outside_nodes {
+        rights.check_separate_worker()?;
+    }
     let checked = rights.check_connector(worker, &record, &validated.parsed);
     checked.map_err(|denied| Response::error(403, validated.secrets.mask(&denied.0)))?;
     let fits = worker.check_memory(name, &record, old.as_ref().map(|old| &*old.value));
@@ -143,6 +146,7 @@ async fn store(
         Some(old)
             if old.config == record.config
                 && old.users.is_empty() == record.users.is_empty()
+                && old.may_run_outside_nodes == record.may_run_outside_nodes
                 && worker.state.borrow().error_of(name).is_none() =>
         {
             return super::ok(queries::info(name, old, worker));
@@ -194,6 +198,7 @@ fn record(
         config,
         tasks: parsed.common.tasks_max.unsigned_abs().min(plugin.max_tasks),
         plugins: classes.clone(),
+        may_run_outside_nodes: !users.is_empty() && needs_separate_worker(worker, classes),
         users,
         created_format: worker.created_format(name),
         location: None,
@@ -210,6 +215,16 @@ fn record(
         None => None,
     };
     record
+}
+
+/// Whether no node has all of these plugins, and a worker outside the nodes does.
+fn needs_separate_worker(worker: &Shared, classes: &[String]) -> bool {
+    let has_all = |one: &WorkerRecord| {
+        classes.iter().all(|class| one.plugins.iter().any(|plugin| plugin.class == *class))
+    };
+    let state = worker.state.borrow();
+    let capable: Vec<_> = state.workers.values().filter(|one| has_all(&one.value)).collect();
+    !capable.is_empty() && capable.iter().all(|one| one.location.node.is_none())
 }
 
 /// This worker's location if it can run the connector, or else that of another worker that can.

@@ -6,14 +6,14 @@ use std::time::Duration;
 use odeon_client::{
     ClientError, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Start, TopicPartition,
 };
-use odeon_connect_data::JavaRegex;
+use odeon_connect_data::{ConfigKey, JavaRegex, KeyType};
 use odeon_kernel::clock;
 use serde_json::json;
 
 use super::plugins::Known;
 use super::{Outcome, offsets, ok, queries, signals};
 use crate::access::secrets::{HIDDEN, is_secret};
-use crate::config::validation::{find, review};
+use crate::config::validation::{find, review, worker_keys};
 use crate::control::{ConnectorRecord, WorkerRecord, planner};
 use crate::plugin::PluginKind;
 use crate::rights::Rights;
@@ -26,13 +26,8 @@ const LAG_POLL: Duration = Duration::from_millis(5);
 /// A connector with its lag, counters and warnings, and its configuration without secrets.
 pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
     let record = super::connector(worker, name)?;
-    let (reports, known) = (queries::reports(worker, name), Known::of(worker));
-    let plugins = known.plugins();
-    let class = record.config.get("connector.class").map_or("", String::as_str);
-    let plugin = find(&plugins, PluginKind::CONNECTORS, "connector.class", class).ok();
-    let review = plugin.map(|plugin| review(&record.config, plugin, &plugins, &worker.config));
-    let (keys, warnings) = review.map(|review| (review.keys, review.warnings)).unwrap_or_default();
-    let keys: Vec<_> = keys.into_iter().map(|(_, key)| key).collect();
+    let reports = queries::reports(worker, name);
+    let (keys, warnings) = keys_and_warnings(worker, &record);
     let config: BTreeMap<_, _> = (record.config.iter())
         .map(|(key, value)| (key, if is_secret(key, value, &keys) { HIDDEN } else { value }))
         .collect();
@@ -67,6 +62,7 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
             "progress": report.counters.report.progress,
             "counts": report.counters.report.counts,
             "problems": report.counters.report.problems,
+            "tables": report.counters.report.tables,
         })
     });
     let state = worker.state.borrow();
@@ -82,6 +78,34 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
         "config": config,
         "warnings": warnings,
     }))
+}
+
+/// The definitions of a connector's keys. While one of its plugins is unknown, every undefined key is a password.
+fn keys_and_warnings(worker: &Shared, record: &ConnectorRecord) -> (Vec<ConfigKey>, Vec<String>) {
+    let known = Known::of(worker);
+    let plugins = known.plugins();
+    let class = record.config.get("connector.class").map_or("", String::as_str);
+    let plugin = find(&plugins, PluginKind::CONNECTORS, "connector.class", class).ok();
+    let kind = if record.sink_group.is_some() { PluginKind::Sink } else { PluginKind::Source };
+    let (keys, mut warnings) =
+        match plugin.map(|plugin| review(&record.config, plugin, &plugins, &worker.config)) {
+            Some(review) => (review.keys, review.warnings),
+            None => (worker_keys(kind), Vec::new()),
+        };
+    let mut keys: Vec<_> = keys.into_iter().map(|(_, key)| key).collect();
+    let mut classes = record.plugins.iter().map(String::as_str);
+    let missing = classes.find(|class| plugins.iter().all(|one| one.class != *class));
+    if let Some(class) = missing.or(plugin.is_none().then_some(class)) {
+        let undefined =
+            record.config.keys().filter(|name| !keys.iter().any(|key| key.is_named(name)));
+        let passwords: Vec<_> =
+            undefined.map(|name| ConfigKey::new(name.as_str(), KeyType::Password, "")).collect();
+        keys.extend(passwords);
+        warnings = vec![format!(
+            "no worker has the plugin {class}, so every value that may be a password is hidden"
+        )];
+    }
+    (keys, warnings)
 }
 
 /// The offsets from the first record that the sink has not committed to the end of each partition. `None` if it

@@ -8,7 +8,7 @@ use odeon_client::{ClientError, ErrorCode, TopicPartition, TransactionalConfig};
 use odeon_kernel::clock;
 use serde_json::{Value as Json, json};
 
-use super::{Outcome, Request, Response, connector, ok, stored_offsets};
+use super::{Outcome, Request, Response, connector, notes, ok, stored_offsets};
 use crate::api::{Offsets, Position};
 use crate::control::{ConnectorRecord, Target};
 use crate::positions::{self, End, Stored};
@@ -109,6 +109,7 @@ pub(super) async fn alter(worker: &Arc<Shared>, name: &str, request: &Request) -
     match &record.sink_group {
         Some(group) => {
             let changed = alter_group(worker, &caller, group, &changes).await?;
+            Box::pin(notes::forget(worker, name, Some(changed.as_slice()))).await?;
             stored_offsets::forget(worker, name, &record, Some(changed)).await?;
         }
         None => store(worker, name, &record, changes).await?,
@@ -129,10 +130,14 @@ pub(super) async fn reset(worker: &Arc<Shared>, name: &str, request: &Request) -
         }
         None => {
             let stored = of_source(worker, name, &record, End::Confirmed).await?;
+            if !stored.is_empty() {
+                Box::pin(notes::mark_reset(worker, name)).await?;
+            }
             let deleted = |one: Stored| Position { offset: Json::Null, ..one.position };
             store(worker, name, &record, stored.into_iter().map(deleted).collect()).await?;
         }
     }
+    Box::pin(notes::forget(worker, name, None)).await?;
     tracing::info!(connector = name, "reset connector's offsets");
     ok(json!({"message": "The offsets for this connector have been reset successfully"}))
 }

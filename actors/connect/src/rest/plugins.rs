@@ -138,7 +138,9 @@ pub(super) async fn validate(worker: &Arc<Shared>, class: &str, request: &Reques
     let mut seen = BTreeSet::new();
     let groups: Vec<_> =
         review.keys.iter().map(|(group, _)| group).filter(|group| seen.insert(*group)).collect();
-    ok(
-        json!({"name": named, "error_count": review.errors.len(), "groups": groups, "configs": configs}),
-    )
+    let mut body = json!({"name": named, "error_count": review.errors.len(), "groups": groups, "configs": configs});
+    if let Some(tables) = &review.tables {
+        body["tables"] = json!(tables);
+    }
+    ok(body)
 }

@@ -10,23 +10,32 @@ use serde_json::{Value as Json, json};
 use super::plugins::Known;
 use super::{Outcome, Request, Response, connector};
 use crate::api::Signal;
-use crate::control::{Entry, SignalRecord, SignalState, State, Target};
+use crate::control::{SignalRecord, SignalState, State, Target};
 use crate::limits::MAX_QUEUED_SIGNALS;
 use crate::shared::Shared;
 
 /// How long a request waits for the outcome before it reports the signal as queued.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(20);
-/// How many outcomes of earlier signals a new signal leaves in the control topic.
-const KEPT_OUTCOMES: usize = 10;
 
 pub(super) async fn send(worker: &Shared, name: &str, request: &Request) -> Outcome {
+    if connector(worker, name)?.sink_group.is_some()
+        && let Ok(signal) = request.parse_body()
+        && signal["type"] == "acknowledge-problems"
+    {
+        return Box::pin(super::notes::acknowledge(worker, name, &signal)).await;
+    }
     check_receiver(worker, name)?;
     let value = request.parse_body()?.to_string();
     if value.len() > Signal::MAX_BYTES {
         let message = format!("A signal may have at most {} bytes", Signal::MAX_BYTES);
         return Err(Response::error(413, message));
     }
-    let key = (name.to_owned(), enqueue(worker, name, value).await?);
+    let Some(id) = worker.queue_signal(name, value, MAX_QUEUED_SIGNALS).await? else {
+        let message =
+            format!("Connector {name} has its limit of {MAX_QUEUED_SIGNALS} queued signals");
+        return Err(Response::error(429, message));
+    };
+    let key = (name.to_owned(), id);
     let is_settled = |state: &State| {
         let signal = state.signals.get(&key);
         signal.is_none_or(|signal| signal.state != SignalState::Queued)
@@ -74,29 +83,4 @@ fn check_receiver(worker: &Shared, name: &str) -> Result<(), Response> {
         return Err(Response::error(409, message));
     }
     Ok(())
-}
-
-/// Writes the signal to the control topic, and returns its id.
-async fn enqueue(worker: &Shared, name: &str, value: String) -> Result<String, Response> {
-    let _changing = worker.rest.changes.lock().await;
-    let (id, mut entries) = {
-        let state = worker.state.borrow();
-        let signals = state.signals_of(name).into_iter();
-        let (queued, handled): (Vec<_>, Vec<_>) =
-            signals.partition(|(_, signal)| signal.state == SignalState::Queued);
-        if queued.len() >= MAX_QUEUED_SIGNALS {
-            let message =
-                format!("Connector {name} has its limit of {MAX_QUEUED_SIGNALS} queued signals");
-            return Err(Response::error(429, message));
-        }
-        let expired = handled.into_iter().rev().skip(KEPT_OUTCOMES);
-        let deleted = expired.map(|(id, _)| Entry::Signal(name.to_owned(), id.clone(), None));
-        // The lock gives each of this worker's signals another position.
-        let id = format!("{}-{:08x}", state.position, crc32fast::hash(worker.id.as_bytes()));
-        (id, deleted.collect::<Vec<_>>())
-    };
-    let signal = SignalRecord { value, state: SignalState::Queued, error: None };
-    entries.push(Entry::Signal(name.to_owned(), id.clone(), Some(signal)));
-    worker.write(&entries).await?;
-    Ok(id)
 }

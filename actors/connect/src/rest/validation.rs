@@ -1,17 +1,17 @@
 //! Validating a submitted configuration: by the plugins' descriptions, and by their code if this worker has it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use odeon_connect_data::{ConfigError, ConfigKey, Properties};
 use odeon_kernel::task::catch_panic;
-use odeon_kernel::{Isolated, clock};
+use odeon_kernel::{Isolated, clock, locks};
 use tokio::sync::oneshot;
 
 use super::Response;
 use super::plugins::Known;
 use crate::access::secrets::Secrets;
-use crate::api::TaskContext;
+use crate::api::{Report, TaskContext};
 use crate::config::ConnectorConfig;
 use crate::config::validation::{Review, find, review};
 use crate::plugin::{PluginInfo, PluginKind};
@@ -120,8 +120,10 @@ pub(super) async fn validate(
         let connects = !is_stored(worker, config)
             && (review.config.as_ref())
                 .is_some_and(|parsed| parsed.common.odeon_validate_connection);
+        let report = Arc::new(Mutex::new(Report::default()));
         review.errors =
-            run_plugins(worker, rights, &plugin.class, properties.clone(), connects).await;
+            run_plugins(worker, rights, &plugin.class, properties.clone(), connects, &report).await;
+        review.tables = locks::lock(&report).tables.take();
     } else if runs_here || review.config.is_none() {
         review.errors.extend(unresolved);
     }
@@ -175,6 +177,7 @@ async fn run_plugins(
     class: &str,
     properties: Properties,
     connects: bool,
+    report: &Arc<Mutex<Report>>,
 ) -> Vec<ConfigError> {
     let failed =
         |reason: String| vec![ConfigError::new("connector.class", format!("{class} {reason}"))];
@@ -189,6 +192,7 @@ async fn run_plugins(
     let ((reply, result), shared) = (oneshot::channel(), Arc::clone(worker));
     let task = TaskContext::new(properties.get("name").map_or("", |name| name.trim()), 0, 1);
     let task = task.with_properties(properties).with_access(rights.access(worker));
+    let task = task.with_report(Arc::clone(report));
     let registry = rights.registry(worker);
     let check = worker.catalog.connector(class).map(|one| one.check);
     let validating = async move {

@@ -66,6 +66,8 @@ pub(super) struct Progress {
     pub(super) messages: MessageCounter,
     stall: Stall,
     problems: Stall,
+    /// The problems that the worker has found, in addition to those that the connector reports.
+    pub(super) found: Vec<String>,
 }
 
 impl Task {
@@ -85,6 +87,7 @@ impl Task {
             messages: MessageCounter::default(),
             stall: worker.stalls.track(&FAILING),
             problems: worker.stalls.track(&INCOMPLETE),
+            found: Vec::new(),
         });
         let notify = Box::new(notify);
         Arc::new(Self { id, epoch, record, worker, progress, report: Arc::default(), notify })
@@ -113,8 +116,18 @@ impl Task {
 
     pub(crate) fn status(&self) -> TaskStatus {
         let mut status = self.progress().health.status().clone();
-        status.counters.report.clone_from(&locks::lock(&self.report));
+        status.counters.report = self.full_report();
         status
+    }
+
+    fn full_report(&self) -> Report {
+        let report = locks::lock(&self.report).clone();
+        report.with_problems(&self.progress().found)
+    }
+
+    /// Passes the connector's problems to the node's health, also while a long call of the connector is in flight.
+    pub(crate) fn publish_problems(&self) {
+        self.update(|_| ());
     }
 
     /// The topics that were used since the last call.
@@ -137,7 +150,7 @@ impl Task {
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Health) -> T) -> T {
         let summary =
             |status: &TaskStatus| (status.state, status.is_retrying, status.error.clone());
-        let problem = locks::lock(&self.report).summary();
+        let problem = self.full_report().summary();
         let mut progress = self.progress();
         match problem {
             Some(_) if self.worker.host.authorization().is_some() => {

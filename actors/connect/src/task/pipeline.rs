@@ -167,6 +167,8 @@ pub(crate) struct Pipeline {
     header: ConverterStage,
     predicates: Vec<Box<dyn Predicate>>,
     steps: Vec<Step>,
+    /// Whether the batch's first value is a Debezium change event before transforms.
+    pub(super) has_changes: Option<bool>,
     task: TaskContext,
 }
 
@@ -199,7 +201,11 @@ impl Pipeline {
         registry: Option<Arc<dyn Transport>>,
     ) -> Result<Self, Vec<ConfigError>> {
         let catalog = &worker.catalog;
-        let (parts, mut errors) = (parts(task.properties(), &worker.config), Vec::new());
+        let (mut parts, mut errors) = (parts(task.properties(), &worker.config), Vec::new());
+        let class = task.properties().get("connector.class");
+        if class.and_then(|class| catalog.connector(class)).is_some_and(|one| one.is_plain_json) {
+            parts.iter_mut().for_each(Part::default_to_plain_json);
+        }
         let of = |kind| parts.iter().filter(move |part| part.kind == kind);
         let converters = CONVERTERS.into_iter().zip(of(PluginKind::Converter));
         let converters: Vec<_> = converters
@@ -232,15 +238,22 @@ impl Pipeline {
         };
         let steps = of(PluginKind::Transformation).filter_map(step).collect();
         match <[_; 3]>::try_from(converters) {
-            Ok([key, value, header]) if errors.is_empty() => {
-                Ok(Self { key, value, header, predicates, steps, task: task.clone() })
-            }
+            Ok([key, value, header]) if errors.is_empty() => Ok(Self {
+                key,
+                value,
+                header,
+                predicates,
+                steps,
+                has_changes: None,
+                task: task.clone(),
+            }),
             _ => Err(errors),
         }
     }
 
     /// Must precede the records of each batch.
     pub(super) fn start_batch(&mut self) {
+        self.has_changes = None;
         for converter in [&mut self.key, &mut self.value] {
             if let ConverterStage::Registry(stage) = converter {
                 stage.plugin.start_batch();
@@ -330,6 +343,11 @@ impl Pipeline {
         record.key = self.key.decode(consumed, consumed.key.clone())?;
         record.value = self.value.decode(consumed, consumed.value.clone())?;
         self.count_replaced_nulls(topic);
+        let value = &record.value.value;
+        if self.has_changes.is_none() && !value.is_null() {
+            self.has_changes =
+                Some(["op", "source", "after"].iter().all(|field| value.get(field).is_some()));
+        }
         for header in &consumed.headers {
             if self.is_id_header(&header.key) {
                 continue;

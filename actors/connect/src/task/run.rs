@@ -1,6 +1,6 @@
 //! One run of a task, from its configuration to its end: the parts that sources and sinks share.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -9,6 +9,7 @@ use odeon_connect_data::Properties;
 use odeon_kernel::{Clock, clock, watch};
 use ractor::ActorCell;
 
+use super::undecodable::Undecodable;
 use super::{Task, sink, source};
 use crate::access::secrets::Secrets;
 use crate::api::TaskContext;
@@ -28,6 +29,7 @@ pub(super) struct Run {
     /// The `ConnectorWorker`, which supervises the connector's actor.
     pub(super) supervisor: ActorCell,
     pub(super) receives_signals: bool,
+    pub(super) undecodable: Arc<Mutex<Undecodable>>,
     properties: Properties,
     stopping: watch::Receiver<bool>,
 }
@@ -63,6 +65,7 @@ pub(super) async fn run(
         secrets: secrets.clone(),
         rights,
         receives_signals: connector.accepts_signals && task.id.index == 0,
+        undecodable: Arc::default(),
         properties: resolved.properties,
         task,
         supervisor,
@@ -74,9 +77,12 @@ pub(super) async fn run(
         (Role::Source(start), Direction::Source(config)) => {
             Box::pin(source::run(&run, start, config)).await
         }
-        (Role::Sink(start), Direction::Sink(config)) => {
-            Box::pin(sink::run(&run, start, config)).await
-        }
+        (Role::Sink(start), Direction::Sink(config)) => loop {
+            let result = Box::pin(sink::run(&run, start, config)).await;
+            if !odeon_kernel::locks::lock(&run.undecodable).take_news() {
+                break result;
+            }
+        },
         _ => unreachable!("the direction follows from the role"),
     };
     result.map_err(masked)

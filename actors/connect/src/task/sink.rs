@@ -9,20 +9,23 @@ use odeon_client::{
     Client, ClientError, ConsumedRecord, Consumer, Delivery, GroupConfig, Producer, Rebalance,
     RebalanceListener, TopicId, TopicPartition,
 };
-use odeon_kernel::clock;
 use odeon_kernel::sim::{Bug, is_planted};
+use odeon_kernel::{clock, locks};
 use tokio::sync::mpsc;
 
 use super::bad_records::{BadRecord, ErrorHandler, tolerates};
+use super::gaps::Gaps;
 use super::health::Health;
+use super::notes::{self, Note};
 use super::run::Run;
+use super::set_aside::SetAside;
 use super::sink_requests;
 use super::sink_thread::{Put, SinkThread};
 use super::subscription::Subscription;
 use super::thread::PluginThread;
 use crate::api::{Offsets, SinkMessage, TaskContext};
 use crate::config::connector::SinkConfig;
-use crate::failure::Failure;
+use crate::failure::{Cause, Failure};
 use crate::plugin::Start;
 
 /// The longest wait for records.
@@ -69,6 +72,11 @@ struct Sink<'a> {
     rebalances: mpsc::UnboundedReceiver<Rebalance>,
     subscription: Subscription,
     connector: SinkThread,
+    context: TaskContext,
+    gaps: Gaps<'a>,
+    aside: SetAside,
+    /// The position in the control topic at which the problems were shown; `None` if they have changed since.
+    shown_at: Option<i64>,
     /// See [`TaskContext::set_unbuffered`].
     is_unbuffered: bool,
     errors: ErrorHandler,
@@ -110,12 +118,16 @@ impl<'a> Sink<'a> {
             run,
             config,
             consumer: client.consumer(config.consumer.config()),
+            gaps: Gaps::new(run, client.clone()),
             client,
             group,
             rebalances,
             subscription: Subscription::default(),
             connector,
             is_unbuffered: context.is_unbuffered(),
+            context,
+            aside: SetAside::default(),
+            shown_at: None,
             errors,
             dead_letters: dead_letters.transpose()?,
             pending_dead_letters: Vec::new(),
@@ -128,6 +140,7 @@ impl<'a> Sink<'a> {
         let checking = sink.subscription.check(run, config, &sink.client, group_id);
         run.kafka("look up the topics", checking).await?;
         sink.subscribe();
+        sink.show_problems();
         Ok(sink)
     }
 
@@ -138,6 +151,7 @@ impl<'a> Sink<'a> {
             // This commits the starting offsets, so that a restart before the first flush skips nothing.
             false if self.config.consumer.config().reset == odeon_client::OffsetReset::Latest => {
                 self.consumer.subscribe_managed(&self.group);
+                self.gaps.start_at_end(&mut self.consumer);
             }
             false => self.consumer.subscribe(self.group.clone()),
         }
@@ -149,10 +163,13 @@ impl<'a> Sink<'a> {
             self.check_subscription().await?;
         }
         // The next poll may give partitions away, so their offsets are committed first.
-        if run.now() >= self.next_flush || !self.consumer.is_assigned() {
+        if run.now() >= self.next_flush || !self.consumer.is_assigned() || self.is_flush_due() {
             self.flush().await?;
         }
-        let mut wait = POLL_WAIT;
+        self.fail_if_all_aside().await?;
+        self.consumer.resume(&self.aside.take_due(run.now()));
+        let due = self.context.sink_state().flush_due;
+        let mut wait = due.map_or(POLL_WAIT, |due| POLL_WAIT.min(due.saturating_sub(run.now())));
         if self.delivered != self.committed {
             wait = wait.min(self.next_flush.saturating_sub(run.now()));
         }
@@ -163,9 +180,20 @@ impl<'a> Sink<'a> {
         };
         let mut records = polled.transpose()?.unwrap_or_default();
         let moved = self.apply_rebalances().await?;
+        Box::pin(self.gaps.note_own_offsets(&moved)).await?;
         // These records were fetched before the seek. The sink's own offset replaces the group's at the next flush.
         records.retain(|record| !moved.contains_key(&record.partition));
         self.delivered.extend(moved);
+        let skipped =
+            Box::pin(self.gaps.check(&mut self.consumer, &self.delivered, &records)).await;
+        if skipped.as_ref().is_err_and(|failure| failure.cause == Cause::Reassigned) {
+            // As at any stop, the successor must not repeat what was delivered.
+            self.flush().await?;
+        }
+        for (partition, offset) in skipped? {
+            self.note_delivered(&partition, offset);
+        }
+        self.show_problems();
         let is_idle = records.is_empty();
         self.deliver(records).await?;
         // Each polled record is now delivered, or the consumer was moved back to it.
@@ -177,8 +205,111 @@ impl<'a> Sink<'a> {
         Ok(())
     }
 
+    fn note_delivered(&mut self, partition: &TopicPartition, next_offset: i64) {
+        if let Some(id) = self.consumer.topic_id(partition)
+            && self.topic_ids.insert(partition.clone(), id).is_some_and(|old| old != id)
+        {
+            // The record that blocked the partition was deleted with its topic.
+            self.aside.remove(partition);
+        }
+        let next_offset =
+            self.aside.paused_at(partition).map_or(next_offset, |at| at.min(next_offset));
+        self.delivered.insert(partition.clone(), next_offset);
+    }
+
+    fn forget(&mut self, partitions: &[TopicPartition]) {
+        for partition in partitions {
+            self.delivered.remove(partition);
+            self.committed.remove(partition);
+            self.topic_ids.remove(partition);
+            self.gaps.remove(partition);
+            self.aside.remove(partition);
+        }
+        self.shown_at = None;
+    }
+
+    fn is_flush_due(&self) -> bool {
+        self.context.sink_state().flush_due.is_some_and(|due| due <= self.run.now())
+    }
+
+    /// Updates the task's problems and the sink's list of gaps. The first task shows the stored reports.
+    fn show_problems(&mut self) {
+        let (run, task) = (self.run, &self.run.task);
+        let state = task.worker.state.borrow();
+        if self.shown_at.replace(state.position) == Some(state.position) {
+            return;
+        }
+        let mut found = Vec::from_iter(self.aside.problems().map(|text| run.secrets.mask(&text)));
+        if task.id.index == 0 {
+            found.extend(notes::reports(&state, &task.id.connector));
+        }
+        let gaps = [Note::Gap, Note::LateStart]
+            .iter()
+            .flat_map(|kind| kind.all(&state, &task.id.connector));
+        let gaps = Vec::from_iter(gaps.map(|(topic, _)| topic.to_owned()));
+        drop(state);
+        if !gaps.is_empty() && gaps != self.context.gaps() {
+            self.context.flush_within(Duration::ZERO);
+        }
+        self.context.sink_state().gaps = gaps;
+        task.progress().found = found;
+        task.update(|_| ());
+    }
+
+    /// Pauses a partition, and counts its records from `offset` on as not delivered.
+    fn set_aside(&mut self, partition: &TopicPartition, offset: i64, failure: Failure) {
+        let is_paused = self.aside.paused_at(partition).is_some_and(|at| at <= offset);
+        let Some(next) = self.delivered.get_mut(partition).filter(|_| !is_paused) else {
+            return;
+        };
+        let offset = offset.min(*next);
+        self.records =
+            self.records.saturating_sub(std::mem::replace(next, offset).abs_diff(offset));
+        self.consumer.seek(partition, odeon_client::Start::At(offset));
+        self.consumer.pause([partition]);
+        let (task, error) = (&self.run.task.id, self.run.secrets.mask(&failure.message));
+        if self.aside.pause(partition, offset, failure, self.run.now()) {
+            tracing::warn!(%task, %partition, offset, error, "sink task cannot write a partition, and pauses it");
+        }
+        self.shown_at = None;
+    }
+
+    /// Applies the sink's calls of `TaskContext::set_aside`.
+    fn apply_set_aside(&mut self) {
+        let calls = std::mem::take(&mut self.context.sink_state().set_aside);
+        for (partition, offset, error) in calls {
+            self.set_aside(&partition, offset, error.into());
+        }
+    }
+
+    async fn fail_if_all_aside(&mut self) -> Result<(), Failure> {
+        let assigned = self.consumer.assignment();
+        if self.aside.failure(&assigned).is_some() {
+            // The group's offsets then point at the unwritten records. The commit may also complete a retry.
+            self.flush().await?;
+        }
+        let Some(failure) = self.aside.failure(&assigned) else {
+            return Ok(());
+        };
+        self.forget(&assigned);
+        self.show_problems();
+        Err(failure)
+    }
+
+    /// Whether a record is delivered again when its partition is retried.
+    fn is_set_aside(&self, bad: &BadRecord) -> bool {
+        let partition =
+            bad.record.partition.map(|index| TopicPartition::new(bad.record.topic.clone(), index));
+        partition
+            .and_then(|one| self.aside.paused_at(&one))
+            .is_some_and(|at| Some(at) <= bad.offset)
+    }
+
     fn is_caught_up(&self) -> bool {
-        let is_fetched = |partition| self.consumer.high_watermark(partition).is_some();
+        let is_fetched = |partition| {
+            self.consumer.high_watermark(partition).is_some()
+                || self.aside.paused_at(partition).is_some()
+        };
         self.consumer.is_assigned() && self.consumer.assignment().iter().all(is_fetched)
     }
 
@@ -195,6 +326,8 @@ impl<'a> Sink<'a> {
             self.delivered.clear();
             self.committed.clear();
             self.topic_ids.clear();
+            self.gaps = Gaps::new(run, self.client.clone());
+            (self.aside, self.shown_at) = (SetAside::default(), None);
             if !revoked.is_empty() {
                 self.connector.revoked(revoked).await?;
             }
@@ -225,11 +358,7 @@ impl<'a> Sink<'a> {
                 }
                 // It is too late to commit. The next owner receives whatever the last flush left uncommitted.
                 Rebalance::Revoked(partitions) | Rebalance::Lost(partitions) => {
-                    for partition in &partitions {
-                        self.delivered.remove(partition);
-                        self.committed.remove(partition);
-                        self.topic_ids.remove(partition);
-                    }
+                    self.forget(&partitions);
                     self.connector.revoked(partitions).await?;
                 }
             }
@@ -255,21 +384,31 @@ impl<'a> Sink<'a> {
         }
         let (run, mut records) = (self.run, records.into_iter());
         let poll_due = run.now() + self.call_timeout() / 3;
-        while let Some(next) = records.as_slice().first() {
+        while let Some(next) = records.as_slice().first()
+            && self.aside.paused_at(&partition).is_none()
+        {
             if run.is_stopping() || run.now() > poll_due {
                 // The group needs a poll to rebalance, so the rest is fetched again.
                 self.consumer.seek(&partition, odeon_client::Start::At(next.offset));
                 break;
             }
+            let first = next.offset;
             let mut put = self.put(&mut records).await?;
             if self.is_unbuffered && !tolerates(run) {
                 put.end_at(self.connector.take_rejected());
             }
             self.records += put.delivered;
-            let topic_id = put.next_offset.and(self.consumer.topic_id(&partition));
-            self.topic_ids.extend(topic_id.map(|id| (partition.clone(), id)));
-            self.delivered.extend(put.next_offset.map(|offset| (partition.clone(), offset)));
+            let next_offset = put.next_offset.unwrap_or(first);
+            self.note_delivered(&partition, next_offset);
+            self.apply_set_aside();
+            if put.has_changes {
+                Box::pin(self.gaps.check_capture(&partition)).await?;
+            }
             if let Some(bad) = put.bad.first().filter(|_| !tolerates(self.run)) {
+                if self.context.may_set_aside() {
+                    self.set_aside(&partition, bad.offset.unwrap_or(next_offset), bad.failure());
+                    break;
+                }
                 // The records before it are committed, so that the group's offset points at the bad one.
                 self.flush().await?;
                 return Err(bad.failure());
@@ -298,9 +437,14 @@ impl<'a> Sink<'a> {
         records: &mut std::vec::IntoIter<ConsumedRecord>,
     ) -> Result<Put, Failure> {
         let (run, most) = (self.run, self.config.consumer.max_records());
+        let (allowed, must_commit) =
+            locks::lock(&run.undecodable).next_batch(records.as_slice(), &self.committed);
+        if must_commit {
+            Box::pin(self.flush()).await?;
+        }
         let mut limit = run.task.progress().put_limit;
         let count = self.records_until_flush().clamp(1, limit.0.min(most));
-        let batch: Vec<_> = records.take(count).collect();
+        let batch: Vec<_> = records.take(count.min(allowed)).collect();
         let (count, started) = (batch.len(), run.now());
         let put = self.connector.put(batch).await;
         // Records that a transform has dropped say nothing about the sink's speed.
@@ -314,6 +458,7 @@ impl<'a> Sink<'a> {
     async fn skip(&mut self, mut bad: Vec<BadRecord>) -> Result<(), Failure> {
         let run = self.run;
         bad.append(&mut self.connector.take_rejected());
+        bad.retain(|bad| !self.is_set_aside(bad));
         for bad in bad {
             if let Some((letter, producer)) =
                 self.errors.handle(run, bad)?.zip(self.dead_letters.as_ref())
@@ -342,14 +487,19 @@ impl<'a> Sink<'a> {
     /// Has the sink flush, and commits what it reports as safe.
     async fn flush(&mut self) -> Result<(), Failure> {
         let run = self.run;
-        if self.delivered == self.committed {
+        if self.delivered == self.committed && !self.is_flush_due() {
             return Ok(());
         }
+        self.context.sink_state().flush_due.take_if(|due| *due <= run.now());
         let (count, timeout, started) = (self.records as usize, self.call_timeout(), run.now());
         let flushed = self.connector.flush(self.delivered.clone()).await;
         let (elapsed, has_succeeded) = (run.now() - started, flushed.is_ok());
         run.task.progress().flush_limit.observe(count, elapsed, timeout, has_succeeded);
         let mut safe = flushed?;
+        self.apply_set_aside();
+        for (partition, offset) in &mut safe {
+            *offset = self.aside.paused_at(partition).map_or(*offset, |at| at.min(*offset));
+        }
         self.next_flush =
             run.now() + Duration::from_millis(self.config.keys.odeon_flush_interval_ms);
         if is_planted(Bug::CommitUnflushed) {
@@ -375,6 +525,8 @@ impl<'a> Sink<'a> {
         }
         // This includes a deleted topic's offsets, which would otherwise be flushed again at every interval.
         self.committed.append(&mut safe);
+        self.aside.committed(&self.committed);
+        self.shown_at = None;
         let (records, skipped) =
             (std::mem::take(&mut self.records), std::mem::take(&mut self.errors.skipped));
         if records + skipped > 0 {

@@ -1,4 +1,4 @@
-//! Serves a sink's calls of `TaskContext::inspect_log` and `TaskContext::pin`.
+//! Serves a sink's calls of `TaskContext` that need the cluster.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -9,11 +9,13 @@ use odeon_client::{
 };
 use tokio::sync::mpsc;
 
+use super::notes::{self, Note};
 use super::run::Run;
-use crate::api::{Bookmark, ConnectError, LogState, SinkRequest};
+use crate::api::{Bookmark, ConnectError, LogState, Signal, SinkRequest, copies};
 use crate::control::Entry;
 use crate::failure::{Cause, Failure};
-use crate::limits::MAX_PINS;
+use crate::limits::{MAX_PINS, MAX_QUEUED_SIGNALS};
+use crate::topics;
 
 const POLL_WAIT: Duration = Duration::from_millis(500);
 
@@ -28,12 +30,52 @@ pub(super) async fn serve(
             SinkRequest::Inspect(partition, record, reply) => {
                 reply.send(log_state(run, client, &partition, record).await.map_err(retriable));
             }
+            SinkRequest::CountPartitions(topic, reply) => {
+                reply.send(partition_count(run, client, &topic).await.map_err(retriable));
+            }
+            SinkRequest::Report(topic, text, reply) => {
+                reply.send(Note::Report.report(run, &topic, &text).await.map_err(retriable));
+            }
+            SinkRequest::Acknowledge(topic, reply) => {
+                reply.send(notes::acknowledge(run, Note::REPORTS, &topic).await.map_err(retriable));
+            }
+            SinkRequest::SignalSource(signal, reply) => {
+                reply.send(Box::pin(signal_source(run, signal)).await.map_err(retriable));
+            }
             SinkRequest::Pin(subject, value, reply) => {
                 reply.send(pin(run, subject, value).await.map_err(retriable));
             }
         }
     }
     std::future::pending().await
+}
+
+async fn partition_count(run: &Run, client: &Client, topic: &str) -> Result<usize, Failure> {
+    run.rights.check_read(topic)?;
+    run.kafka("look up a topic", topics::partition_count(client, topic)).await
+}
+
+async fn signal_source(run: &Run, signal: String) -> Result<(), Failure> {
+    let (worker, sink) = (&run.task.worker, &run.task.record);
+    let failed = |message: &str| Failure::new(Cause::Infrastructure, message.to_owned());
+    let missing = || failed("the copy has no source connector");
+    let copy = copies::of_sink(&run.task.id.connector).zip(sink.config.get("copy.id"));
+    let (copy, id) = copy.ok_or_else(missing)?;
+    let name = format!("copy-{copy}-source");
+    let source = worker.state.borrow().connectors.get(&name).cloned();
+    let source = source.filter(|one| one.config.get("copy.id") == Some(id)).ok_or_else(missing)?;
+    run.rights.check_alter_connector(&name)?;
+    run.rights.check_manage(Some(&*source.value))?;
+    // A worker outside a node knows no ACLs.
+    if worker.host.node_id().is_none() && !source.users.is_empty() && !sink.may_run_outside_nodes {
+        return Err(failed("the source connector has an owner, so only a node can signal it"));
+    } else if signal.len() > Signal::MAX_BYTES {
+        return Err(failed("the signal is too large"));
+    }
+    // The other half of the queue is left to the operator.
+    let queueing = worker.queue_signal(&name, signal, MAX_QUEUED_SIGNALS / 2);
+    let queued = run.kafka("write to the control topic", queueing).await?;
+    queued.map(drop).ok_or_else(|| failed("the source connector has too many queued signals"))
 }
 
 async fn pin(run: &Run, subject: String, value: String) -> Result<String, Failure> {
@@ -45,13 +87,16 @@ async fn pin(run: &Run, subject: String, value: String) -> Result<String, Failur
     }
     if let Some(first) = stored() {
         return Ok(first);
+    } else if value.is_empty() {
+        return Ok(value);
     }
-    let is_full = worker.state.borrow().pins_of(connector).count() >= MAX_PINS;
+    let is_own = |other: &&String| other.split(':').next() == subject.split(':').next();
+    let is_full = worker.state.borrow().pins_of(connector).filter(is_own).count() >= MAX_PINS;
     if is_full {
         tracing::warn!(
             connector,
             subject,
-            "the sink has stored its limit of {MAX_PINS} topic ids and units, so it may miss a change of this one"
+            "the sink has stored its limit of {MAX_PINS} values of this kind, so it may miss a change of this one"
         );
     } else {
         let entries = [Entry::Pin(connector.clone(), subject, Some(value.clone()))];

@@ -1,15 +1,17 @@
 //! The calls into a sink, with the converters and transforms that run on its thread.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use odeon_client::{ConsumedRecord, TopicPartition};
+use odeon_kernel::locks;
 use tokio::sync::mpsc;
 
 use super::bad_records::{BadRecord, tolerates};
 use super::pipeline::{PipelineError, RecordError};
 use super::run::Run;
-use super::thread::PluginThread;
+use super::thread::{PluginThread, Plugins};
+use super::undecodable::Undecodable;
 use crate::api::{Offsets, Rejections, SinkMessage, SinkRecord};
 use crate::failure::Failure;
 
@@ -24,6 +26,8 @@ pub(super) struct Put {
     pub(super) next_offset: Option<i64>,
     /// Without `errors.tolerance=all` there is at most one, and nothing after it was delivered.
     pub(super) bad: Vec<BadRecord>,
+    /// Whether the records are a table's change events.
+    pub(super) has_changes: bool,
 }
 
 impl Put {
@@ -45,6 +49,7 @@ pub(super) struct SinkThread {
     rejected: mpsc::UnboundedReceiver<(ConsumedRecord, String)>,
     class: Arc<str>,
     tolerates: bool,
+    undecodable: Arc<Mutex<Undecodable>>,
 }
 
 impl SinkThread {
@@ -56,12 +61,23 @@ impl SinkThread {
             rejected,
             class: run.config.common.connector_class.as_str().into(),
             tolerates: tolerates(run),
+            undecodable: Arc::clone(&run.undecodable),
         }
     }
 
     /// Delivers records of one partition.
     pub(super) fn put(&self, consumed: Vec<ConsumedRecord>) -> Call<Put> {
         let (rejections, tolerates) = (self.rejections.clone(), self.tolerates);
+        let undecodable = Arc::clone(&self.undecodable);
+        if let [record] = &consumed[..]
+            && let Some(message) = locks::lock(&undecodable).error_of(record)
+        {
+            let error = RecordError { stage: "TASK_PUT", class: Arc::clone(&self.class), message };
+            let bad = vec![BadRecord::consumed(record.clone(), error)];
+            let next_offset = tolerates.then_some(record.offset + 1);
+            let put = Put { delivered: 0, next_offset, bad, has_changes: false };
+            return Box::pin(std::future::ready(Ok(put)));
+        }
         self.thread.call("put", move |plugins| {
             Box::pin(async move {
                 let (mut records, mut bad) = (Vec::with_capacity(consumed.len()), Vec::new());
@@ -86,9 +102,10 @@ impl SinkThread {
                 }
                 let delivered = records.len() as u64;
                 if !records.is_empty() {
-                    plugins.connector.call(|reply| SinkMessage::Put(records, reply)).await?;
+                    call_put(plugins, records, &undecodable).await?;
                 }
-                Ok(Put { delivered, next_offset, bad })
+                let has_changes = plugins.pipeline.has_changes == Some(true);
+                Ok(Put { delivered, next_offset, bad, has_changes })
             })
         })
     }
@@ -120,4 +137,24 @@ impl SinkThread {
         };
         rejected.map(bad).collect()
     }
+}
+
+/// Calls the sink, and notes the suspects if it could not decode a record.
+async fn call_put(
+    plugins: &mut Plugins<SinkMessage>,
+    records: Vec<SinkRecord>,
+    undecodable: &Mutex<Undecodable>,
+) -> Result<(), Failure> {
+    let kept = locks::lock(undecodable).records_to_keep(records.len());
+    let batch: Vec<_> = records[..kept].iter().map(SinkRecord::original).cloned().collect();
+    let result = plugins.connector.call(|reply| SinkMessage::Put(records, reply)).await;
+    if let Err(Failure { misfit: Some(misfit), message, .. }) = &result {
+        let mut misfits = batch.clone();
+        misfits.retain(|original| {
+            let decoded = plugins.pipeline.decode(original);
+            matches!(decoded, Ok(Some(record)) if !misfit.fits(&record.value.value))
+        });
+        locks::lock(undecodable).failed(&batch, &misfits, message);
+    }
+    result
 }

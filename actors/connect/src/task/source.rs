@@ -12,6 +12,7 @@ use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Backoff, clock};
 
 use super::bad_records::{ErrorHandler, tolerates};
+use super::destinations::Destinations;
 use super::run::Run;
 use super::signals::Signals;
 use super::source_thread::{Encoded, SourceThread};
@@ -102,7 +103,9 @@ async fn open<'a>(
     let context = run.context();
     let signals = Arc::new(Signals::new(run, client.clone(), context.clone()));
     let positioned = context.clone().with_positions(signals.committed(positions));
-    let connector = SourceThread::new(run, PluginThread::open(run, start, positioned).await?);
+    let destinations = Destinations::new(run, config, client.clone(), context.clone());
+    let thread = PluginThread::open(run, start, positioned).await?;
+    let connector = SourceThread::new(run, thread, context.clone());
     let source = Source {
         run,
         config,
@@ -110,6 +113,7 @@ async fn open<'a>(
         connector,
         context,
         errors,
+        destinations,
         signals,
         poll: None,
         committed: Positions::default(),
@@ -125,6 +129,7 @@ struct Source<'a> {
     connector: SourceThread,
     context: TaskContext,
     errors: ErrorHandler,
+    destinations: Destinations<'a>,
     signals: Arc<Signals<'a>>,
     /// The poll in progress. There is at most one, which bounds the bytes in flight.
     poll: Option<BoxFuture<'static, Result<Encoded, Failure>>>,
@@ -159,6 +164,7 @@ impl Source<'_> {
     async fn next_batch(&mut self) -> Result<Encoded, Failure> {
         let mut backoff = IDLE_BACKOFF;
         loop {
+            Box::pin(self.destinations.watch()).await?;
             let batch = self.polled().await?;
             if !batch.is_empty {
                 return Ok(batch);
@@ -186,8 +192,14 @@ impl Source<'_> {
         let transaction = run.kafka("begin a transaction", producer.begin()).await?;
         let (mut positions, mut records, mut lag) = (Positions::default(), 0, None);
         // A failed poll ends the task only after the batches before it are committed.
-        let mut failure = Ok(());
+        let mut failure;
         loop {
+            failure = Box::pin(self.destinations.screen(&mut batch)).await;
+            match failure {
+                Ok(()) => {}
+                Err(_) if records == 0 => return failure,
+                Err(_) => break,
+            }
             self.signals.mask(&mut batch.positions);
             positions.extend(std::mem::take(&mut batch.positions));
             records += batch.records.len() as u64;
@@ -220,11 +232,13 @@ impl Source<'_> {
         let (topic, name) = (&run.task.record.offsets_topic, &run.task.id.connector);
         let stored = positions.iter().map(|position| positions::record(topic, name, position));
         run.rights.check_state(&run.task.worker, &run.task.record)?;
-        run.kafka("write the positions", enqueue(&transaction, stored.collect())).await?;
+        run.kafka("write records and their positions", enqueue(&transaction, stored.collect()))
+            .await?;
         run.kafka("commit a transaction", transaction.commit()).await?;
         self.committed.extend(self.signals.committed(positions.into_vec()));
         let (skipped, now_ms) = (std::mem::take(&mut self.errors.skipped), run.clock().now_ms());
         run.task.update(|health| health.committed(records, skipped, lag, now_ms));
+        Box::pin(self.destinations.committed()).await?;
         failure
     }
 

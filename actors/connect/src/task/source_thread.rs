@@ -10,7 +10,7 @@ use super::pipeline::{PipelineError, RecordError};
 use super::run::Run;
 use super::thread::PluginThread;
 use super::{Pipeline, Task};
-use crate::api::{Position, SourceBatch, SourceItem, SourceMessage};
+use crate::api::{Position, SourceBatch, SourceItem, SourceMessage, TaskContext};
 use crate::config::{TOPIC_NAME_RULE, is_topic_name};
 use crate::failure::Failure;
 
@@ -18,6 +18,8 @@ use crate::failure::Failure;
 #[derive(Debug, Default)]
 pub(super) struct Encoded {
     pub(super) records: Vec<Record>,
+    /// One for each record, if `Destinations` checks them.
+    pub(super) origins: Vec<Origin>,
     pub(super) bad: Vec<BadRecord>,
     pub(super) positions: Vec<Position>,
     pub(super) lag: Option<u64>,
@@ -25,10 +27,28 @@ pub(super) struct Encoded {
     pub(super) is_empty: bool,
 }
 
+/// A record before transforms.
+#[derive(Debug)]
+pub(super) struct Origin {
+    pub(super) topic: Arc<str>,
+    /// Only if it may become a dead letter.
+    record: Option<Box<odeon_connect_data::Record>>,
+}
+
+impl Origin {
+    pub(super) fn into_bad(self, error: RecordError) -> BadRecord {
+        match self.record {
+            Some(record) => BadRecord::polled(&record, error),
+            None => BadRecord::polled(&odeon_connect_data::Record::to(self.topic), error),
+        }
+    }
+}
+
 /// What a record must satisfy to be produced.
 #[derive(Clone)]
 struct Rules {
     task: Arc<Task>,
+    context: TaskContext,
     class: Arc<str>,
     max_bytes: usize,
     /// Whether a bad record is needed in its original form.
@@ -41,9 +61,14 @@ pub(super) struct SourceThread {
 }
 
 impl SourceThread {
-    pub(super) fn new(run: &Run, thread: PluginThread<SourceMessage>) -> Self {
+    pub(super) fn new(
+        run: &Run,
+        thread: PluginThread<SourceMessage>,
+        context: TaskContext,
+    ) -> Self {
         let rules = Rules {
             task: Arc::clone(&run.task),
+            context,
             class: run.config.common.connector_class.as_str().into(),
             max_bytes: run.config.producer.config().max_request_bytes,
             keeps_originals: tolerates(run),
@@ -102,41 +127,53 @@ fn encode(batch: SourceBatch, pipeline: &mut Pipeline, rules: &Rules) -> Result<
     let mut encoded = Encoded {
         is_empty: batch.is_empty(),
         records: Vec::with_capacity(batch.items.len()),
+        origins: Vec::new(),
         bad: Vec::new(),
         positions: batch.positions,
         lag: batch.lag,
     };
     let error = |stage, message| RecordError { stage, class: Arc::clone(&rules.class), message };
     pipeline.start_batch();
+    let has_handler = rules.context.obstacles().handler.is_some();
     for SourceItem { record, rejection } in batch.items {
         if let Some(reason) = rejection {
             encoded.bad.push(BadRecord::polled(&record, error("TASK_POLL", reason)));
             continue;
         }
-        let (original, topic) =
-            (rules.keeps_originals.then(|| record.clone()), Arc::clone(&record.topic));
+        let origin = Origin {
+            topic: Arc::clone(&record.topic),
+            record: rules.keeps_originals.then(|| Box::new(record.clone())),
+        };
         let checked = pipeline.encode(record).and_then(|record| {
-            let problem =
-                record.as_ref().and_then(|record| rules.problem(record, encoded.records.last()));
+            let problem = record
+                .as_ref()
+                .and_then(|record| rules.problem(record, encoded.records.last(), has_handler));
             problem.map_or(Ok(record), |problem| Err(error("KAFKA_PRODUCE", problem).into()))
         });
         match checked {
-            Ok(record) => encoded.records.extend(record),
-            Err(PipelineError::Task(failure)) => return Err(failure),
-            Err(PipelineError::Record(error)) => {
-                let original = original.unwrap_or_else(|| odeon_connect_data::Record::to(topic));
-                encoded.bad.push(BadRecord::polled(&original, error));
+            Ok(Some(record)) => {
+                encoded.records.push(record);
+                encoded.origins.extend((has_handler || rules.keeps_originals).then_some(origin));
             }
+            Ok(None) => {}
+            Err(PipelineError::Task(failure)) => return Err(failure),
+            Err(PipelineError::Record(error)) => encoded.bad.push(origin.into_bad(error)),
         }
     }
     Ok(encoded)
 }
 
 impl Rules {
-    /// Why the broker would reject `record`, which follows the accepted record `previous`.
-    fn problem(&self, record: &Record, previous: Option<&Record>) -> Option<String> {
+    /// Why the broker would reject `record`, which follows the accepted record `previous`. For a source with a
+    /// handler of unwritable records, `Destinations` checks the size.
+    fn problem(
+        &self,
+        record: &Record,
+        previous: Option<&Record>,
+        has_handler: bool,
+    ) -> Option<String> {
         let (size, topic) = (record.batch_size_bytes(), &*record.topic);
-        if size > self.max_bytes {
+        if size > self.max_bytes && !has_handler {
             let limit = self.max_bytes;
             return Some(format!(
                 "it has {size} bytes, more than producer.override.max.request.size ({limit}); to write it, raise that \

@@ -64,7 +64,9 @@ impl Subscription {
             (self.verified, self.is_suspect) = (Some(wanted), false);
         }
         if config.pattern.is_some() || existing.len() == self.topics.len() {
-            self.next_check = run.now() + CHECK_INTERVAL;
+            let age = config.consumer.metadata_max_age_ms.map(Duration::from_millis);
+            let interval = age.unwrap_or(CHECK_INTERVAL).clamp(RECHECK_INTERVAL, CHECK_INTERVAL);
+            self.next_check = run.now() + interval;
         }
         Ok(false)
     }

@@ -218,6 +218,7 @@ impl Member {
         let with_counters = now >= self.counters_due;
         if with_counters {
             self.counters_due = now + COUNTERS_INTERVAL;
+            self.tasks.values().for_each(|(task, _)| task.publish_problems());
         }
         let mut entries = reconcile::statuses(&state, &shared.id, &self.local(), with_counters);
         entries.extend(self.new_topics(&state));

@@ -9,6 +9,7 @@ use odeon_client::{Client, ClientConfig};
 use ractor::ActorRef;
 
 use super::membership::Message;
+use super::monitor;
 use crate::control::{ControlLog, Entry};
 use crate::shared::{CONTROL, Connection, Shared};
 use crate::topics;
@@ -36,10 +37,12 @@ pub(super) async fn run(shared: &Shared, membership: &ActorRef<Message>) -> Stri
         drop(membership.cast(Message::Exited(id)));
         async {}
     });
+    let background =
+        async { tokio::join!(send_heartbeats(shared, &log), exits, monitor::run(shared)) };
     tokio::select! {
         biased;
         reason = read(shared, &log, reader, membership) => reason,
-        _ = async { tokio::join!(send_heartbeats(shared, &log), exits) } => unreachable!("heartbeats never end"),
+        _ = background => unreachable!("heartbeats never end"),
     }
 }
 

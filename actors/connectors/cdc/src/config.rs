@@ -129,6 +129,9 @@ pub struct CommonConfig {
     /// Whether records have the four `__debezium.context.*` headers.
     #[serde(default = "enabled")]
     pub(crate) extended_headers_enabled: bool,
+    /// Set by the source of `odeon copy`.
+    #[serde(skip)]
+    pub copy: Option<crate::copy::passes::Passes>,
     /// Every property that is not a field of the connector's configuration.
     #[serde(flatten)]
     pub other_keys: OtherKeys,

@@ -40,6 +40,8 @@ pub enum Change {
 pub struct Unavailable {
     /// The columns whose type cannot hold a placeholder. Each gets the header `__odeon.unavailable`.
     pub columns: Vec<String>,
+    /// The indexes of all columns whose values the log lacks.
+    pub indexes: Vec<usize>,
     /// Whether a snapshot will deliver the row if the sink lacks it. It adds the header `__odeon.reread`.
     pub is_reread: bool,
 }
@@ -62,6 +64,8 @@ pub struct Origin {
 pub struct Events {
     /// The records so far. Set the position here.
     pub batch: SourceBatch,
+    /// Whether a copy has messages that become records when the batch is handed over.
+    pub(crate) has_messages: bool,
     bytes: usize,
 }
 
@@ -84,7 +88,7 @@ impl Events {
 
     /// Whether the batch has a record.
     pub fn has_records(&self) -> bool {
-        self.batch.records().next().is_some()
+        self.has_messages || self.batch.records().next().is_some()
     }
 }
 

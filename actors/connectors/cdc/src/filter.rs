@@ -3,9 +3,9 @@
 use odeon_connect::ConfigError;
 use odeon_connect::data::JavaRegex;
 
-/// Regular expressions that match whole names in any case.
+/// Regular expressions that match whole names in any case, each with its text.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Patterns(Vec<JavaRegex>);
+pub(crate) struct Patterns(Vec<(String, JavaRegex)>);
 
 impl Patterns {
     /// Parses a list that is separated by commas. `\,` is a comma inside an expression.
@@ -23,14 +23,16 @@ impl Patterns {
         let items = items.iter().map(|item| item.trim());
         let compile = |item: &str| {
             // The first error quotes the expression as it was written.
-            JavaRegex::new(key, item).and_then(|_| JavaRegex::new(key, &format!("(?i){item}")))
+            JavaRegex::new(key, item)
+                .and_then(|_| JavaRegex::new(key, &format!("(?i){item}")))
+                .map(|pattern| (item.to_owned(), pattern))
         };
         let compiled = items.filter(|item| !item.is_empty()).map(compile);
         compiled.collect::<Result<_, _>>().map(Self)
     }
 
     pub(crate) fn matches(&self, name: &str) -> bool {
-        self.0.iter().any(|pattern| pattern.matches(name))
+        self.0.iter().any(|(_, pattern)| pattern.matches(name))
     }
 }
 
@@ -69,6 +71,14 @@ impl NameFilter {
         let patterns = Patterns::parse(key, list.unwrap_or_default())?;
         let includes = !patterns.0.is_empty();
         Ok(Self { patterns, includes })
+    }
+
+    /// The entries of the include list that match none of `names`.
+    pub(crate) fn unmatched(&self, names: &[String]) -> Vec<&str> {
+        let entries = self.patterns.0.iter().filter(|(_, pattern)| {
+            self.includes && !names.iter().any(|name| pattern.matches(name))
+        });
+        entries.map(|(text, _)| text.as_str()).collect()
     }
 
     /// Whether the lists let this name through.

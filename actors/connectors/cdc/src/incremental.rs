@@ -11,6 +11,8 @@
 //! restart reads the held chunk again. At most one chunk is in memory.
 //!
 //! Signals add and remove snapshots, and a source adds its own repairs. A request takes effect entirely or not at all.
+//!
+//! For the source of a copy the queue stays empty: requests go to its [`Passes`](crate::copy::passes::Passes).
 
 #[cfg(test)]
 mod tests;
@@ -130,7 +132,7 @@ impl Incremental {
         let mut incremental = Self {
             settings: settings.clone(),
             task: task.clone(),
-            problems: Problems::load(&settings.topic_prefix, task)?,
+            problems: Problems::load(&settings.topic_prefix, task)?.of_copy(settings.copy.clone()),
             queue,
             held: None,
             limit: settings.chunk_size,
@@ -148,9 +150,9 @@ impl Incremental {
         &self.problems
     }
 
-    /// Whether no snapshot is queued.
+    /// Whether no snapshot is queued, and no pass of a copy can be.
     pub fn is_idle(&self) -> bool {
-        self.queue.jobs.is_empty()
+        self.queue.jobs.is_empty() && self.settings.copy.is_none()
     }
 
     /// Adds the unfinished snapshots to an offset, which must be a JSON object. Every stored offset needs them.
@@ -162,11 +164,18 @@ impl Incremental {
 
     /// Whether the state has changed since the last call, so that an offset should be stored.
     pub fn take_changed(&mut self) -> bool {
+        if let Some(passes) = &self.settings.copy {
+            self.problems.retain_postponed(|table| passes.is_postponed(table));
+            self.has_changed |= passes.has_changes();
+        }
         std::mem::take(&mut self.has_changed) || self.problems.has_changes()
     }
 
     /// The chunk to read, unless there is none, the snapshots are paused, or a chunk is held.
     pub fn next_chunk(&self) -> Option<ChunkRequest> {
+        if let Some(passes) = &self.settings.copy {
+            return passes.next_chunk();
+        }
         let job = self.queue.jobs.front()?;
         (!self.queue.paused && self.held.is_none()).then(|| ChunkRequest {
             table: job.table.clone(),
@@ -182,6 +191,14 @@ impl Incremental {
             true => chunk.rows.len(),
             false => (self.limit * 2).min(self.settings.chunk_size),
         };
+        if self
+            .queue
+            .jobs
+            .front()
+            .is_some_and(|job| job.condition.is_none() && job.after.is_empty())
+        {
+            self.task.note_snapshot(chunk.table.topic(), false);
+        }
         self.held = Some((chunk, next));
     }
 
@@ -202,6 +219,9 @@ impl Incremental {
 
     /// Drops the held chunk, so that it is read again.
     pub fn discard(&mut self) {
+        if let Some(passes) = &self.settings.copy {
+            passes.discard();
+        }
         self.held = None;
     }
 
@@ -219,6 +239,9 @@ impl Incremental {
                 tracing::info!(connector, ?table, rows, "the incremental snapshot is in progress");
             }
         } else {
+            if job.condition.is_none() {
+                self.task.note_snapshot(chunk.table.topic(), true);
+            }
             self.task.count_event("incremental_snapshots_completed", 1);
             tracing::info!(connector, ?table, rows, "the incremental snapshot is complete");
         }
@@ -228,6 +251,10 @@ impl Incremental {
 
     /// Gives up the requested chunk's table, because it no longer exists or its condition is invalid.
     pub fn abandon(&mut self, reason: &str) {
+        if self.settings.copy.is_some() {
+            // The next survey of the catalog shows what became of the table.
+            return self.postpone(reason);
+        }
         self.held = None;
         match self.queue.jobs.pop_front() {
             // The connector's own condition names a column that has changed.
@@ -251,6 +278,10 @@ impl Incremental {
 
     /// Reports that the requested chunk cannot be read now, and moves its table to the end of the queue.
     pub fn postpone(&mut self, reason: &str) {
+        if let Some(table) = self.settings.copy.as_ref().and_then(|passes| passes.postpone()) {
+            let text = format!("the copy is waiting to read {table}: {reason}");
+            self.problems.postpone(table, text);
+        }
         self.held = None;
         let Some(job) = self.queue.jobs.pop_front() else {
             return;
@@ -303,6 +334,10 @@ impl Incremental {
     /// # Errors
     /// The queue is full.
     pub fn repair(&mut self, table: TableId, reason: &str) -> Result<()> {
+        if let Some(passes) = &self.settings.copy {
+            passes.repair(Some(&table));
+            return Ok(());
+        }
         if !self.repairs(&table) {
             return Ok(());
         }
@@ -316,6 +351,10 @@ impl Incremental {
     /// The queue is full.
     pub fn skipped(&mut self, table: TableId, cause: &ConnectError) -> Result<()> {
         self.task.count_event("events_skipped", 1);
+        if let Some(passes) = &self.settings.copy {
+            passes.fail(&table, &cause.to_string());
+            return Ok(());
+        }
         match self.problems.mark_incomplete(Some(&table), &cause.to_string()) {
             true => self.repair(table, "a change was skipped"),
             false => Ok(()),
@@ -327,6 +366,10 @@ impl Incremental {
     /// # Errors
     /// The queue is full.
     pub fn repair_rows(&mut self, table: TableId, condition: String, reason: &str) -> Result<()> {
+        if let Some(passes) = &self.settings.copy {
+            passes.repair(Some(&table));
+            return Ok(());
+        }
         if !self.repairs(&table) {
             return Ok(());
         }
@@ -383,8 +426,9 @@ impl Incremental {
 
     /// Whether the settings let [`Self::repair`] read this table.
     pub fn repairs(&self, table: &TableId) -> bool {
-        self.settings.snapshot_mode != SnapshotMode::NoData
-            && self.settings.snapshots(&table.namespace, &table.table)
+        self.settings.copy.is_some()
+            || self.settings.snapshot_mode != SnapshotMode::NoData
+                && self.settings.snapshots(&table.namespace, &table.table)
     }
 
     /// The signal that a streamed change inserts into `signal.data.collection`, for [`Self::apply_row`].
@@ -412,6 +456,9 @@ impl Incremental {
     /// # Errors
     /// Why the signal is rejected. It then has no effect.
     pub fn apply(&mut self, signal: &[u8], captured: &[TableId]) -> Result<(), String> {
+        if let Some(passes) = &self.settings.copy {
+            return passes.apply(signal);
+        }
         let Signal { action, data } = Signal::parse(signal)?;
         let data = data.unwrap_or_default();
         match action {

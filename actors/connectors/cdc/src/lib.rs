@@ -15,6 +15,7 @@
 
 mod chunk;
 mod config;
+pub mod copy;
 mod emitter;
 mod filter;
 mod incremental;
@@ -33,6 +34,7 @@ pub mod temporal;
 mod tests;
 mod transactions;
 mod transforms;
+pub mod unavailable;
 mod unsupported;
 
 pub use chunk::Chunk;

@@ -3,12 +3,16 @@
 //! A table that is left out, or whose snapshot waits, is reported until that ends. An incomplete topic may lack
 //! deletes, which no snapshot delivers, so its report is stored and lasts until an operator acknowledges it.
 
+mod dropped;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use odeon_connect::{Result, SourceBatch, TaskContext, json};
 use serde_json::Value as Json;
 
+use crate::copy::passes::Passes;
 use crate::{TableId, signal, stored};
 
 /// These limits keep the stored state within one record. Further incomplete tables share one report.
@@ -27,6 +31,11 @@ struct State {
     left_out: Vec<(TableId, String)>,
     postponed: BTreeMap<TableId, String>,
     wait: Option<String>,
+    /// A copy repairs an incomplete table instead of reporting it.
+    copy: Option<Passes>,
+    /// The problems of the server's set-up, by subject.
+    notices: BTreeMap<&'static str, String>,
+    dropped: dropped::Dropped,
 }
 
 impl State {
@@ -44,6 +53,9 @@ pub struct Problems {
 }
 
 impl Problems {
+    /// How long a source searches the skipped part of its log, before it calls [`Self::discard_position`] anyway.
+    pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
+
     pub(crate) fn load(prefix: &str, task: &TaskContext) -> Result<Self> {
         let partition = json!({"table_problems_of": prefix});
         let offset = task.position(&partition).unwrap_or(&Json::Null);
@@ -56,6 +68,7 @@ impl Problems {
         };
         let problems =
             Self { task: task.clone(), partition: partition.into(), state: Arc::new(state.into()) };
+        problems.load_dropped(prefix)?;
         problems.show();
         Ok(problems)
     }
@@ -64,25 +77,19 @@ impl Problems {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn report_skipped(&self) {
-        if let Some(topic) = self.task.take_skipped_topic() {
-            let cause = format!(
-                "errors.tolerance=all has skipped records, first for topic {topic}. Remove the cause, which the log \
-                 names, or a snapshot skips them too"
-            );
-            self.mark_incomplete(None, &cause);
-        }
+    pub(crate) fn of_copy(self, copy: Option<Passes>) -> Self {
+        self.state().copy = copy;
+        self
     }
 
     pub(crate) fn has_changes(&self) -> bool {
-        self.report_skipped();
         self.state().has_changes
     }
 
     /// Adds the stored state to a batch if it has changed. Call it for every batch that has a position.
     pub fn store(&self, batch: &mut SourceBatch) {
-        self.report_skipped();
         let mut state = self.state();
+        state.dropped.store(batch);
         if std::mem::take(&mut state.has_changes) {
             let offset = json!({
                 "incomplete": json!(Vec::from_iter(&state.incomplete)).to_string(),
@@ -94,6 +101,10 @@ impl Problems {
 
     /// Reports that the topic of a table, or of any table, may lack changes. Returns false if that is known.
     pub fn mark_incomplete(&self, table: Option<&TableId>, cause: &str) -> bool {
+        if let Some(passes) = &self.state().copy {
+            passes.repair(table);
+            return false;
+        }
         let (mut state, mut table) = (self.state(), table.cloned());
         let mut cause = cause[..cause.floor_char_boundary(MAX_CAUSE_BYTES)].to_owned();
         if table.is_some()
@@ -111,6 +122,12 @@ impl Problems {
         drop(state);
         self.show();
         true
+    }
+
+    /// Reports that the rows of a table have new values, which no automatic snapshot delivers.
+    pub fn mark_reshaped(&self, table: &TableId) {
+        let cause = "a column was added, renamed, converted or newly included, and older rows have no event for that";
+        self.mark_incomplete(Some(table), cause);
     }
 
     /// Notes that a captured table was dropped, renamed or excluded, so that its rows remain in the topic of this name.
@@ -173,6 +190,7 @@ impl Problems {
     fn remove(&self, is_removed: impl Fn(Option<&TableId>) -> bool) {
         let mut state = self.state();
         let before = state.incomplete.len();
+        state.forget_dropped(&is_removed);
         state.incomplete.retain(|table, _| !is_removed(table.as_ref()));
         state.has_changes |= state.incomplete.len() != before;
         drop(state);
@@ -186,6 +204,37 @@ impl Problems {
         }
         self.state().left_out = tables;
         self.show();
+    }
+
+    /// Sets or ends the problem of a part of the server's set-up. Returns whether that is a change.
+    pub fn set_notice(&self, subject: &'static str, text: Option<String>) -> bool {
+        if self.state().notices.get(subject) == text.as_ref() {
+            return false;
+        }
+        self.state().notices.remove(subject);
+        if let Some(text) = text {
+            self.log(&text);
+            self.state().notices.insert(subject, text);
+        }
+        self.show();
+        true
+    }
+
+    /// Reports that the topics may lack changes, if this is the first start after a reset of the offsets.
+    pub fn check_reset(&self) {
+        if self.task.follows_reset() {
+            self.mark_incomplete(
+                None,
+                "the connector's offsets were reset, so it skipped the unread part of the log",
+            );
+        }
+    }
+
+    /// Reports that the topics may lack the changes after a position that `snapshot.mode=always` discards.
+    pub fn discard_position(&self) {
+        let cause = "snapshot.mode is always, so the task skipped the unread part of the log when it started; \
+                     snapshot.mode=when_needed avoids that";
+        self.mark_incomplete(None, cause);
     }
 
     /// Sets the lock that the whole task waits for.
@@ -243,7 +292,7 @@ impl Problems {
         let current = state.wait.iter().chain(state.postponed.values()).chain(left_out);
         let lasting = state.incomplete.iter();
         let lasting = lasting.map(|(table, cause)| self.describe(&state, table.as_ref(), cause));
-        current.cloned().chain(lasting).collect()
+        state.notices.values().chain(current).cloned().chain(lasting).collect()
     }
 
     fn show(&self) {

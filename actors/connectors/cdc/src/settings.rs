@@ -60,6 +60,8 @@ pub struct Settings {
     pub times: TimePrecision,
     /// `binary.handling.mode`.
     pub binaries: BinaryMode,
+    /// Set if the source writes the messages of a copy instead of change events.
+    pub copy: Option<crate::copy::passes::Passes>,
     pub(crate) delimiter: String,
     escapes_topics: bool,
     /// Whether fields ignore [`Column::has_unknown_default`](crate::Column::has_unknown_default), so that the schemas
@@ -122,6 +124,7 @@ impl CommonConfig {
             decimals: self.decimal_handling_mode,
             times: self.time_precision_mode.unwrap_or(default_times),
             binaries: self.binary_handling_mode,
+            copy: self.copy.clone(),
             tables: NameFilter::new(
                 "table",
                 either(&self.table_include_list, &self.table_whitelist),
@@ -219,8 +222,19 @@ impl Settings {
         Some(self.heartbeat_interval).filter(|interval| !interval.is_zero())
     }
 
+    /// Whether the source feeds a copy in its own kind of server, which reads the source's text of any value.
+    pub fn has_native_target(&self) -> bool {
+        let is_postgres = self.flavor == Flavor::Postgres;
+        self.copy
+            .as_ref()
+            .is_some_and(|passes| (passes.options().target == Flavor::Postgres) == is_postgres)
+    }
+
     /// Whether the table lists let a table through. The source checks its own lists of namespaces.
     pub fn captures(&self, namespace: &str, table: &str) -> bool {
+        if let Some(passes) = &self.copy {
+            return (passes.options().selects)(&crate::TableId::new(namespace, table));
+        }
         self.tables.accepts(&format!("{namespace}.{table}"))
             || self.is_signal_table(namespace, table)
     }
@@ -242,6 +256,32 @@ impl Settings {
         self.snapshot_tables.accepts(&format!("{namespace}.{table}"))
     }
 
+    /// Describes the entries of `table.include.list` that match none of `tables`, if there are any.
+    pub fn unmatched_entries(&self, tables: impl Iterator<Item = String>) -> Option<String> {
+        let entries = self.tables.unmatched(&Vec::from_iter(tables));
+        (!entries.is_empty())
+            .then(|| format!("no table matches the entries {entries:?} of table.include.list"))
+    }
+
+    /// Whether the column lists let a column through.
+    pub fn includes_column(&self, namespace: &str, table: &str, column: &str) -> bool {
+        self.columns.accepts(&format!("{namespace}.{table}.{column}"))
+    }
+
+    /// The statements that `skipped.operations` does not list, in lower case.
+    pub fn operations(&self) -> Vec<&'static str> {
+        let all = [
+            (Skipped::Create, "insert"),
+            (Skipped::Update, "update"),
+            (Skipped::Delete, "delete"),
+            (Skipped::Truncate, "truncate"),
+        ];
+        all.into_iter()
+            .filter(|(kind, _)| !self.skipped.contains(kind))
+            .map(|(_, name)| name)
+            .collect()
+    }
+
     /// Whether `message.key.columns` names a column.
     pub fn is_key_column(&self, namespace: &str, table: &str, column: &str) -> bool {
         let mut patterns = self.key_columns.iter();
@@ -250,6 +290,9 @@ impl Settings {
 
     /// The topic whose name is `topic.prefix` and these parts.
     pub fn topic(&self, parts: &[&str]) -> String {
+        if let (Some(passes), [namespace, table]) = (&self.copy, parts) {
+            return passes.topic(&crate::TableId::new(namespace, table));
+        }
         let name = [&[&*self.topic_prefix], parts].concat().join(&self.delimiter);
         names::topic(&name, self.escapes_topics)
     }

@@ -97,7 +97,7 @@ pub struct Table {
     pub(crate) topic: Arc<str>,
     /// The key's schema and the indexes of its columns.
     key: Option<(Arc<Schema>, Vec<usize>)>,
-    value: Arc<Schema>,
+    pub(crate) value: Arc<Schema>,
     pub(crate) envelope: Arc<Schema>,
     /// For each column, whether the value has it.
     included: Vec<bool>,

@@ -23,6 +23,8 @@ const CALL_MARGIN: Duration = Duration::from_secs(5);
 pub(crate) enum Outcome {
     Accepted,
     Rejected(String),
+    /// The server does not take this request, but may take those of other topics.
+    Blocked(String),
 }
 
 /// The result of one request.
@@ -32,6 +34,7 @@ struct Attempt {
     reason: String,
     /// The delay in `Retry-After`.
     requested: Option<Duration>,
+    status: Option<StatusCode>,
 }
 
 pub(crate) struct Client {
@@ -89,18 +92,25 @@ impl Client {
         Ok(())
     }
 
-    /// A rejected request that `can_split` is not retried.
+    /// A rejected request that `can_split` is not retried. Nor is a failed one that `was_blocked`, because the other
+    /// topics would wait for it again.
     pub(crate) async fn send(
         &mut self,
         task: &TaskContext,
         target: &Target,
         body: Bytes,
         can_split: bool,
+        was_blocked: bool,
     ) -> Result<Outcome> {
         let (clock, mut retries) = (task.clock(), 0_u32);
         let deadline = clock.monotonic() + RETRY_TIMEOUT;
         loop {
-            let Attempt { meaning, reason, requested } = self.attempt(task, target, &body).await;
+            let Attempt { meaning, reason, requested, status } =
+                self.attempt(task, target, &body).await;
+            // The excluded ones concern the login or the whole server.
+            let own_status = status
+                .map(u16::from)
+                .filter(|code| !matches!(code, 401 | 407 | 408 | 429 | 502..=504));
             let is_retried = match meaning {
                 Meaning::Accepted => return Ok(Outcome::Accepted),
                 Meaning::Ambiguous => {
@@ -110,7 +120,10 @@ impl Client {
                          accept.on.status.codes"
                     )));
                 }
-                Meaning::Rejected { is_retried } | Meaning::Failed { is_retried } => is_retried,
+                Meaning::Rejected { is_retried } => is_retried,
+                Meaning::Failed { is_retried } => {
+                    is_retried && !(was_blocked && own_status.is_some())
+                }
             };
             let delay =
                 self.backoff.delay(retries.saturating_add(1)).max(requested.unwrap_or_default());
@@ -127,9 +140,14 @@ impl Client {
             clock.sleep(delay).await;
             task.set_progress("");
             if is_last {
-                return Err(ConnectError::retriable(format!(
-                    "failed to send records after {retries} retries: {reason}"
-                )));
+                let reason = format!("failed to send records after {retries} retries: {reason}");
+                return match own_status {
+                    None => Err(ConnectError::retriable(reason)),
+                    Some(code @ 400..=499) => Ok(Outcome::Blocked(format!(
+                        "{reason}. If this status means a bad record, add {code} to reject.on.status.codes"
+                    ))),
+                    Some(_) => Ok(Outcome::Blocked(reason)),
+                };
             }
             retries += 1;
             task.count_event("retried requests", 1);
@@ -150,6 +168,7 @@ impl Client {
                     meaning: Meaning::Failed { is_retried: true },
                     reason: error.to_string(),
                     requested: None,
+                    status: None,
                 };
             }
         };
@@ -164,7 +183,7 @@ impl Client {
             Meaning::Accepted => String::new(),
             _ => describe(&self.server, &response),
         };
-        Attempt { meaning, reason, requested }
+        Attempt { meaning, reason, requested, status: Some(response.status) }
     }
 
     async fn exchange(

@@ -81,7 +81,7 @@ pub(crate) struct HttpConfig {
     /// The statuses at which a request is retried, as codes and ranges.
     #[serde(default = "retried")]
     pub(crate) retry_on_status_codes: String,
-    /// The statuses that mean that the server will never accept a record. Any other failure restarts the task.
+    /// The statuses that mean that the server will never accept a record. Any other failure is retried later.
     #[serde(default = "rejected")]
     pub(crate) reject_on_status_codes: String,
     /// Whether a rejected record is a bad record, or is skipped with or without a warning.

@@ -36,6 +36,10 @@ pub(crate) struct HttpSink {
     /// The offsets after the requests that have finished since the last flush.
     sent: Offsets,
     failure: Option<ConnectError>,
+    /// The partitions that have been set aside since the last `put` began.
+    aside: Vec<TopicPartition>,
+    /// The offset at which each partition was last set aside.
+    blocked: Offsets,
 }
 
 impl Sink for HttpSink {
@@ -69,8 +73,9 @@ impl Sink for HttpSink {
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        self.aside.clear();
         for record in records {
-            if self.failure.is_none() {
+            if self.failure.is_none() && !self.is_aside(record) {
                 self.failure = self.add(record).await.err();
             }
         }
@@ -88,6 +93,7 @@ impl Sink for HttpSink {
 
     async fn revoked(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         self.sent.retain(|partition, _| !partitions.contains(partition));
+        self.blocked.retain(|partition, _| !partitions.contains(partition));
         if let Some(batch) = &mut self.batch {
             batch.records.retain(|(record, _)| !partitions.contains(&record.original().partition));
         }
@@ -112,11 +118,27 @@ impl HttpSink {
             batch: None,
             sent: Offsets::new(),
             failure: None,
+            aside: Vec::new(),
+            blocked: Offsets::new(),
         })
     }
 
     fn report_failure(&self) -> Result<()> {
         self.failure.clone().filter(|_| self.sent.is_empty()).map_or(Ok(()), Err)
+    }
+
+    fn is_aside(&self, record: &SinkRecord) -> bool {
+        self.aside.contains(&record.original().partition)
+    }
+
+    fn set_aside(&mut self, record: &SinkRecord, error: ConnectError) -> Result<()> {
+        let original = record.original();
+        if !self.is_aside(record) {
+            self.task.set_aside(&original.partition, original.offset, error)?;
+            self.aside.push(original.partition.clone());
+            self.blocked.insert(original.partition.clone(), original.offset);
+        }
+        Ok(())
     }
 
     async fn add(&mut self, record: &SinkRecord) -> Result<()> {
@@ -142,6 +164,7 @@ impl HttpSink {
             self.send_batch().await?;
         }
         let (target, value) = match encoded {
+            _ if self.is_aside(record) => return Ok(()),
             Ok(encoded) => encoded,
             Err(reason) => return self.reject(record, &reason),
         };
@@ -163,21 +186,37 @@ impl HttpSink {
         let Some(batch) = self.batch.take().filter(|batch| !batch.records.is_empty()) else {
             return Ok(());
         };
-        let mut parts = vec![&batch.records[..]];
-        while let Some(part) = parts.pop() {
+        let mut parts = vec![Vec::from_iter(&batch.records)];
+        while let Some(mut part) = parts.pop() {
+            part.retain(|(record, _)| !self.is_aside(record));
+            if part.is_empty() {
+                continue;
+            }
             let body =
                 self.body.join(&part.iter().map(|(_, value)| &value[..]).collect::<Vec<_>>());
-            let outcome =
-                Box::pin(self.client.send(&self.task, &batch.target, body, part.len() > 1)).await?;
-            match (outcome, part) {
+            let first = part[0].0.original();
+            let was_blocked = self.blocked.get(&first.partition) == Some(&first.offset);
+            let sending =
+                self.client.send(&self.task, &batch.target, body, part.len() > 1, was_blocked);
+            let outcome = Box::pin(sending).await?;
+            match (outcome, &part[..]) {
                 (Outcome::Accepted, _) => {}
                 (Outcome::Rejected(reason), [(record, _)]) => self.reject(record, &reason)?,
                 (Outcome::Rejected(_), _) => {
                     let (first, second) = part.split_at(part.len() / 2);
-                    parts.extend([second, first]);
+                    parts.extend([second.to_vec(), first.to_vec()]);
                     continue;
                 }
+                (Outcome::Blocked(reason), _) => {
+                    for (record, _) in &part {
+                        let (partition, offset) =
+                            (&record.original().partition, record.original().offset);
+                        let text = format!("at offset {offset} of {partition}, the sink {reason}");
+                        self.set_aside(record, ConnectError::retriable(text))?;
+                    }
+                }
             }
+            part.retain(|(record, _)| !self.is_aside(record));
             let originals = part.iter().map(|(record, _)| record.original());
             self.sent.extend(
                 originals.map(|original| (original.partition.clone(), original.offset + 1)),
@@ -186,16 +225,17 @@ impl HttpSink {
         Ok(())
     }
 
-    fn reject(&self, record: &SinkRecord, reason: &str) -> Result<()> {
+    fn reject(&mut self, record: &SinkRecord, reason: &str) -> Result<()> {
         let tolerance = self.task.properties().get("errors.tolerance");
         if tolerance.is_some_and(|tolerance| tolerance.trim().eq_ignore_ascii_case("all")) {
             record.reject(reason);
         } else if self.on_error == OnError::Fail {
             let (partition, offset) = (&record.original().partition, record.original().offset);
-            return Err(ConnectError::fatal(format!(
+            let error = ConnectError::fatal(format!(
                 "the record at offset {offset} of {partition} is rejected: {reason}. Set errors.tolerance=all to skip \
                  such records"
-            )));
+            ));
+            return self.set_aside(record, error);
         }
         self.skip(record, "records rejected", (self.on_error == OnError::Log).then_some(reason));
         Ok(())

@@ -125,7 +125,8 @@ async fn a_failure_of_the_server_drops_no_record_and_commits_the_accepted_ones()
         ("garbage", 3, "the request to"),
         ("403\r\nretry-after: 0", 3, "403"),
         ("401", 2, "401"),
-        ("404", 2, "404"),
+        ("404", 2, "add 404 to reject.on.status.codes"),
+        ("404", 2, "at offset 1 of"),
         ("307\r\nlocation: /other", 2, "redirects are not followed"),
     ] {
         let run = run(settings, json!([0, 1, 2]), &["200", response, response]).await;

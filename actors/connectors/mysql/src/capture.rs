@@ -59,6 +59,10 @@ impl Capture {
         let incremental = Incremental::new(settings, task, task.position(&settings.partition()))?;
         let problems = incremental.problems();
         problems.retain(|table| options.captures(&TableName::new(&table.namespace, &table.table)));
+        problems.watch_writes(options.is_strict());
+        if settings.snapshot_mode != SnapshotMode::InitialOnly {
+            problems.check_reset();
+        }
         server.problems = Some((task.clone(), problems.clone()));
         Ok(Self {
             definitions: Definitions::load(task.positions(), prefix)?,
@@ -83,9 +87,8 @@ impl Capture {
         let unfinished = stored.as_ref().map(SnapshotPosition::parse).transpose()?.flatten();
         self.state.keeps_booleans |=
             self.stored_state.is_none() && stored.as_ref().is_some_and(has_definitions);
-        let mut checkpoint = match stored
-            .filter(|_| mode != SnapshotMode::Always || unfinished.is_some())
-        {
+        let resumes = mode != SnapshotMode::Always || unfinished.is_some();
+        let mut checkpoint = match stored.filter(|_| resumes) {
             None => snapshot::take(&mut self, &mut client).await?,
             Some(offset) => {
                 let checkpoint = Checkpoint::read(&offset)?;
@@ -133,9 +136,9 @@ impl Capture {
     /// Opens another connection. Positions are compared between connections, so it must reach the same server.
     pub(crate) async fn connect(&self) -> Result<Client> {
         let mut client = Client::connect(&self.options.connection, &self.task).await?;
-        let identity = client
-            .query_row(&format!("SELECT @@GLOBAL.{}", self.server.identity_variable()))
-            .await?;
+        let variables = self.server.identity_variables().join(", @@GLOBAL.");
+        let identity =
+            client.query_row(&format!("SELECT CONCAT_WS('/', @@GLOBAL.{variables})")).await?;
         match identity.get(0) == self.server.identity() {
             true => Ok(client),
             false => Err(ConnectError::retriable("database.hostname now leads to another server")),
@@ -168,6 +171,43 @@ impl Capture {
                 snapshot::add_definitions(self, client, |_, name| change.adds(name)).await?;
             self.list_change = Some(change);
         }
+        self.follow_column_lists()
+    }
+
+    /// Reads the tables again that have a column which the last run's lists left out.
+    fn follow_column_lists(&mut self) -> Result<()> {
+        let (lists, settings) =
+            (state::lists_of(self.task.properties(), &["column"]), &self.options.common);
+        let old = self.state.columns.replace(lists.clone());
+        let Some(old) =
+            old.filter(|old| *old != lists && settings.snapshot_mode != SnapshotMode::InitialOnly)
+        else {
+            return Ok(());
+        };
+        let (old, mut widened) = (state::filter(&old, "column")?, Vec::new());
+        for name in self.definitions.names() {
+            let is_added = |column: &str| {
+                settings.includes_column(&name.database, &name.table, column)
+                    && !old.accepts(&format!("{name}.{column}"))
+            };
+            let table = self.definitions.table(name);
+            if table.is_none_or(|table| table.columns.iter().any(|column| is_added(&column.name))) {
+                widened.push((name.clone(), table.is_none_or(|table| !table.key().is_empty())));
+            }
+        }
+        widened.iter().try_for_each(|(name, has_key)| self.reshaped(name, *has_key))
+    }
+
+    /// Handles a table whose rows have new values without events. Without a key, or with another one, a snapshot would
+    /// repeat the rows instead of replacing them.
+    pub(crate) fn reshaped(&mut self, name: &TableName, keeps_key: bool) -> Result<()> {
+        if !self.options.captures(name) || self.is_being_added(name) {
+            return Ok(());
+        }
+        if keeps_key && self.incremental.repairs(&name.id()) {
+            return self.incremental.repair(name.id(), "its columns have changed");
+        }
+        self.incremental.problems().mark_reshaped(&name.id());
         Ok(())
     }
 
@@ -181,6 +221,7 @@ impl Capture {
 
     /// Forgets what a new snapshot makes obsolete.
     pub(crate) fn reset_state(&mut self) {
+        self.state.columns = Some(state::lists_of(self.task.properties(), &["column"]));
         self.state.lists = vec![state::lists(self.task.properties())];
         (self.state.snapshot_end, self.state.xa_written_before, self.list_change) =
             (None, None, None);
@@ -312,6 +353,9 @@ impl Capture {
                 .batch
                 .set_position(State::partition(&settings.topic_prefix), self.state.to_json());
             self.stored_state = Some(self.state.clone());
+        }
+        if let Some(passes) = &settings.copy {
+            passes.store(&mut self.events.batch)?;
         }
         self.incremental.write(&mut offset);
         self.incremental.problems().store(&mut self.events.batch);

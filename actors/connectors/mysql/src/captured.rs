@@ -47,6 +47,7 @@ impl CapturedTable {
             &described.collect::<Vec<_>>(),
             &table.key(),
         )?;
+        capture.incremental.problems().register_topic(events.topic(), name.id());
         let mut columns = Vec::new();
         for (index, (column, converter)) in table.columns.iter().zip(converters).enumerate() {
             let converter =

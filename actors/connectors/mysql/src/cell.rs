@@ -41,6 +41,14 @@ pub(crate) struct Civil {
 }
 
 impl Civil {
+    /// The form that the server reads.
+    pub(crate) fn text(self) -> String {
+        let Self { year, month, day, micros } = self;
+        let (seconds, fraction) = (micros / MICROS, micros % MICROS);
+        let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+        format!("{year:04}-{month:02}-{day:02} {hours:02}:{minutes:02}:{seconds:02}.{fraction:06}")
+    }
+
     /// Microseconds since the epoch, or `None` for a date that the calendar does not have.
     pub(crate) fn since_epoch(self) -> Option<i64> {
         let Self { year, month, day, micros } = self;

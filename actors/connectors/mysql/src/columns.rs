@@ -54,6 +54,8 @@ enum Format {
 pub(crate) struct Converter {
     format: Format,
     adjusts_years: bool,
+    /// Whether a date that the calendar lacks becomes its text.
+    keeps_invalid_dates: bool,
     /// The value of a zero date, and of a time that the format cannot hold.
     zero: Value,
 }
@@ -74,8 +76,16 @@ impl Converter {
         charsets: &Charsets,
     ) -> Result<(Self, Schema), String> {
         let (format, mut schema) = format(column, options, charsets)?;
-        let mut converter =
-            Self { format, adjusts_years: options.adjusts_years, zero: Value::Null };
+        let mut converter = Self {
+            format,
+            adjusts_years: options.adjusts_years,
+            keeps_invalid_dates: options.common.has_native_target(),
+            zero: Value::Null,
+        };
+        // A copy gets a null rather than an invented value.
+        if options.common.copy.is_some() {
+            return Ok((converter, schema.optional()));
+        }
         if !column.nullable {
             converter.zero = converter.epoch();
         }
@@ -140,6 +150,14 @@ impl Converter {
             (Format::Float64, Cell::Float(number)) => Value::Float64(*number),
             (Format::Decimal(format), Cell::Decimal(text)) => {
                 format.value(text).ok_or_else(mismatch)?
+            }
+            (_, Cell::Civil(civil))
+                if self.keeps_invalid_dates && civil.since_epoch().is_none() =>
+            {
+                civil.text().into()
+            }
+            (Format::Timestamp(_), Cell::Micros(0)) if self.keeps_invalid_dates => {
+                Civil::default().text().into()
             }
             (Format::Date(format), Cell::Civil(civil)) => match self.since_epoch(*civil, loss) {
                 Some(micros) => format.date(micros.div_euclid(MICROS_PER_DAY) as i32),
@@ -318,6 +336,7 @@ fn format(
     };
     let binary = |length| (Format::Binary(settings.binaries, length), settings.binaries.schema());
     Ok(match kind {
+        Kind::Boolean if settings.copy.is_some() => (Format::Int8, Schema::int8()),
         Kind::Boolean => (Format::Boolean, Schema::boolean()),
         // An unsigned integer needs a bit more than the signed type of its size has.
         Kind::Integer(width) => match (width + u8::from(column.unsigned), options.unsigned_mode) {
@@ -331,7 +350,9 @@ fn format(
                 DecimalFormat::Fixed { precision: Some(20), scale: 0 }.schema(),
             ),
         },
-        Kind::Float if column.scale.is_none() => (Format::Float32, Schema::float32()),
+        Kind::Float if column.scale.is_none() || settings.copy.is_some() => {
+            (Format::Float32, Schema::float32())
+        }
         Kind::Float | Kind::Double => (Format::Float64, Schema::float64()),
         Kind::Decimal => {
             let format = settings

@@ -25,7 +25,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 pub(crate) struct Config {
     #[serde(flatten)]
-    common: CommonConfig,
+    pub(crate) common: CommonConfig,
     /// The port of the database server.
     #[serde(default = "default_port")]
     database_port: u16,
@@ -267,6 +267,13 @@ impl Options {
     /// capture, because an online schema change renames such a table to a captured one.
     pub(crate) fn tracks(&self, database: &str) -> bool {
         !SYSTEM_DATABASES.contains(&database) && self.databases.accepts(database)
+    }
+
+    /// Whether a row that cannot be written fails the task. One that does not stream can neither repair a table nor
+    /// take an acknowledgement.
+    pub(crate) fn is_strict(&self) -> bool {
+        self.common.snapshot_mode == cdc::SnapshotMode::InitialOnly
+            || self.on_bad_event == Some(FailureMode::Fail)
     }
 
     pub(crate) fn captures(&self, name: &TableName) -> bool {

@@ -6,6 +6,7 @@
 mod alter;
 mod column;
 mod create;
+mod foreign_keys;
 mod keys;
 mod statement;
 #[cfg(test)]
@@ -13,6 +14,7 @@ mod tests;
 mod tokens;
 
 pub(crate) use alter::{Alteration, RowMovement};
+pub(crate) use foreign_keys::{Cascade, cascades};
 pub(crate) use statement::{Definition, Statement, parse};
 
 /// The settings of the session that ran a statement, as far as they change its meaning.
@@ -34,6 +36,8 @@ impl Session<'_> {
     const ANSI_QUOTES: u64 = 1 << 2;
     const ORACLE: u64 = 1 << 9;
     const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
+    /// `STRICT_TRANS_TABLES` or `STRICT_ALL_TABLES`.
+    const STRICT: u64 = 3 << 21;
 
     fn has(&self, mode: u64) -> bool {
         self.sql_mode & mode != 0

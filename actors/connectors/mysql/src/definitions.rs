@@ -182,6 +182,10 @@ impl Definitions {
         self.tables.keys()
     }
 
+    pub(crate) fn contains(&self, name: &TableName) -> bool {
+        self.tables.contains_key(name)
+    }
+
     pub(crate) fn has_database(&self, name: &str) -> bool {
         self.databases.contains_key(name)
     }

@@ -29,6 +29,7 @@ pub fn statements(input: &[u8]) {
     let mut definitions = Definitions::default();
     for sql in String::from_utf8_lossy(input).split(';') {
         definitions.apply(&ddl::parse(sql, &session), &circumstances);
+        drop(ddl::cascades(sql, &session));
     }
 }
 

@@ -12,6 +12,8 @@ mod charset;
 mod columns;
 mod config;
 pub mod connection;
+#[doc(hidden)]
+pub mod copy;
 mod ddl;
 mod definitions;
 #[doc(hidden)]

@@ -67,7 +67,7 @@ impl From<Failure> for ConnectError {
 
 /// A row of a small result, with NULL as an empty string.
 #[derive(Debug, Default)]
-pub(crate) struct TextRow(Vec<String>);
+pub(crate) struct TextRow(pub(crate) Vec<String>);
 
 impl TextRow {
     pub(crate) fn get(&self, index: usize) -> &str {
@@ -164,8 +164,21 @@ impl Client {
 
     /// The next row of a result. Read its values with [`text_value`].
     pub(crate) async fn next_row(&mut self) -> Result<Option<Bytes>, Failure> {
-        let row = self.message().await?;
-        Ok((!is_end(&row)).then_some(row))
+        self.next_fitting_row(Err).await
+    }
+
+    /// As [`Self::next_row`], but skips each row that is too large if `skip` accepts its error.
+    pub(crate) async fn next_fitting_row(
+        &mut self,
+        mut skip: impl FnMut(ConnectError) -> Result<()>,
+    ) -> Result<Option<Bytes>, Failure> {
+        loop {
+            if let Some(row) = self.packets.fitting_message().await? {
+                return Ok(Some(Self::checked(row)?).filter(|row| !is_end(row)));
+            }
+            skip(packets::oversized())?;
+            self.packets.skip_message().await?;
+        }
     }
 
     pub(crate) async fn send(&mut self, command: u8, arguments: &[u8]) -> Result<()> {
@@ -174,7 +187,10 @@ impl Client {
     }
 
     async fn message(&mut self) -> Result<Bytes, Failure> {
-        let message = self.packets.message().await?;
+        Self::checked(self.packets.message().await?)
+    }
+
+    fn checked(message: Bytes) -> Result<Bytes, Failure> {
         match message.first() {
             Some(&ERROR) => Err(Failure::of_packet(&message)),
             Some(_) => Ok(message),

@@ -72,10 +72,9 @@ async fn collect(
     let mut client = Client::connect(&options.connection, task).await?;
     let server = Server::inspect(&mut client).await?;
     problems.extend(of_settings(&server, options));
-    let current = client.query_row("SELECT CURRENT_USER()").await?;
-    let (user, host) = current.get(0).rsplit_once('@').unwrap_or((current.get(0), "%"));
+    let account = account(&mut client).await?;
     let lacks = |privilege: &str, object: &str| {
-        let grant = format!("GRANT {privilege} ON {object} TO {}@{}", quote(user), quote(host));
+        let grant = format!("GRANT {privilege} ON {object} TO {account}");
         ConfigError::new(USER, format!("the account lacks the privilege {privilege}: run {grant}"))
     };
 
@@ -90,9 +89,7 @@ async fn collect(
         }
     }
     // The server hides what an account may not read. Without that, the databases may just not exist yet.
-    if catalog.databases.is_empty()
-        && is_denied(&mut client, "SELECT 1 FROM mysql.db LIMIT 0").await?
-    {
+    if catalog.databases.is_empty() && may_hide_tables(&mut client).await? {
         let problem = lacks("SELECT", "*.*");
         problems.push(ConfigError::new(
             USER,
@@ -147,6 +144,30 @@ async fn collect(
         problems.push(lacks("REPLICATION SLAVE", "*.*"));
     }
     Ok(())
+}
+
+/// The session's account, as SQL.
+pub(crate) async fn account(client: &mut Client) -> Result<String> {
+    let current = client.query_row("SELECT CURRENT_USER()").await?;
+    let (user, host) = current.get(0).rsplit_once('@').unwrap_or((current.get(0), "%"));
+    Ok(format!("{}@{}", quote(user), quote(host)))
+}
+
+/// Whether the account lacks the global privilege to read, so that the catalog may be incomplete.
+pub(crate) async fn may_hide_tables(client: &mut Client) -> Result<bool> {
+    is_denied(client, "SELECT 1 FROM mysql.db LIMIT 0").await
+}
+
+/// Describes a server of Amazon RDS that keeps no binlog.
+pub(crate) async fn rds_retention(client: &mut Client) -> Result<Option<String>> {
+    const UNSET: &str = "SELECT 1 FROM mysql.rds_configuration \
+        WHERE name = 'binlog retention hours' AND COALESCE(value, 0) = 0";
+    const PROBLEM: &str = "Amazon RDS purges the binlog as soon as it can, so a short stop of the connector loses \
+        changes; run `CALL mysql.rds_set_configuration('binlog retention hours', 168)`";
+    match client.query(UNSET).await {
+        Err(failure) if failure.is_missing_table() || failure.is_denied() => Ok(None),
+        rows => Ok(rows?.first().map(|_| PROBLEM.to_owned())),
+    }
 }
 
 async fn is_replica(server: &Server, client: &mut Client) -> Result<bool> {

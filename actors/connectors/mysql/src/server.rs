@@ -17,11 +17,13 @@ use crate::table::{Table, TableName};
 
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('version', 'log_bin', 'binlog_format', \
     'binlog_row_image', 'gtid_mode', 'server_id', 'server_uuid', 'lower_case_table_names', 'log_slave_updates', \
-    'log_replica_updates', 'character_set_server', 'collation_server')";
+    'log_replica_updates', 'character_set_server', 'collation_server', 'wsrep_on', 'wsrep_gtid_mode', \
+    'wsrep_node_name', 'port')";
 
 #[derive(Debug, Default)]
 pub(crate) struct Server {
     variables: BTreeMap<String, String>,
+    identity: String,
     pub(crate) is_mariadb: bool,
     pub(crate) charsets: Charsets,
     /// Where a running task reports that it waits for a lock.
@@ -69,6 +71,8 @@ impl Server {
             ..Self::default()
         };
         server.is_mariadb = server.variable("version").contains("MariaDB");
+        let parts = server.identity_variables().iter().map(|name| server.variable(name));
+        server.identity = Vec::from_iter(parts).join("/");
         // Since 10.10, MariaDB has collations whose id depends on the character set.
         let view = match server.is_mariadb && server.version() >= (10, 10) {
             true => "COLLATION_CHARACTER_SET_APPLICABILITY",
@@ -96,13 +100,22 @@ impl Server {
         self.is_mariadb || self.variable("gtid_mode") == "ON"
     }
 
-    /// The variable that distinguishes this server from its replicas.
-    pub(crate) fn identity_variable(&self) -> &'static str {
-        if self.is_mariadb { "server_id" } else { "server_uuid" }
+    /// Whether this is a node of MariaDB's Galera Cluster. Its nodes usually share their `server_id`.
+    pub(crate) fn is_galera(&self) -> bool {
+        self.is_mariadb && self.variable("wsrep_on") == "ON"
+    }
+
+    /// The variables that distinguish this server from its replicas and peers.
+    pub(crate) fn identity_variables(&self) -> &'static [&'static str] {
+        match self.is_mariadb {
+            true if self.is_galera() => &["server_id", "wsrep_node_name", "port"],
+            true => &["server_id"],
+            false => &["server_uuid"],
+        }
     }
 
     pub(crate) fn identity(&self) -> &str {
-        self.variable(self.identity_variable())
+        &self.identity
     }
 
     pub(crate) fn session<'a>(&self, database: &'a str, sql_mode: u64) -> Session<'a> {
@@ -265,7 +278,7 @@ impl Server {
                     catalog
                         .tables
                         .insert(name, (row.get(2).parse().unwrap_or(0), row.get(4).to_owned()));
-                } else if options.captures(&name) {
+                } else if options.captures(&name) && options.common.copy.is_none() {
                     catalog.versioned = Some(name);
                 }
             }

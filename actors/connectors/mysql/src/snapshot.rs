@@ -5,13 +5,14 @@
 
 mod order;
 mod query;
+mod skipped;
 mod start;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odeon_connect::Result;
+use odeon_connect::{ConnectError, Result};
 use odeon_connect_cdc::{Change, SnapshotMark, SnapshotMarker, SnapshotMode, SnapshotPosition};
 
 use crate::capture::Capture;
@@ -33,6 +34,10 @@ const LOCK_TIMEOUT: u16 = 1205;
 /// Takes a new snapshot, or with `no_data` only the definitions, and returns where streaming starts.
 pub(crate) async fn take(capture: &mut Capture, client: &mut Client) -> Result<Checkpoint> {
     let (checkpoint, catalog) = Box::pin(start::at_current_position(capture, client)).await?;
+    if let Some(passes) = &capture.options.common.copy {
+        let (address, server) = (&capture.options.connection, capture.server.identity());
+        passes.start_over(format!("{}:{} (server {server})", address.host, address.port));
+    }
     let catalog = match capture.options.common.snapshot_mode {
         SnapshotMode::NoData => Catalog::default(),
         _ => catalog,
@@ -220,7 +225,7 @@ impl Copy<'_> {
         }
         self.complete.insert(name.clone());
         client.start_query(&query.sql(after, None)).await?;
-        let (mut starts_table, mut next) = (after.is_empty(), client.next_row().await?);
+        let (mut starts_table, mut next) = (after.is_empty(), self.next_row(client, &query).await?);
         client.set_timeout(DEFAULT_TIMEOUT);
         while let Some(bytes) = next {
             if let Some((row, mark)) = self.marker.push((Arc::clone(&query), bytes), starts_table) {
@@ -229,9 +234,30 @@ impl Copy<'_> {
                     self.flush(&row, starts_table).await?;
                 }
             }
-            (starts_table, next) = (false, client.next_row().await?);
+            (starts_table, next) = (false, self.next_row(client, &query).await?);
         }
         Ok(true)
+    }
+
+    /// Skips and reports the rows that are too large, unless the configuration says otherwise.
+    async fn next_row(
+        &mut self,
+        client: &mut Client,
+        query: &TableQuery,
+    ) -> Result<Option<Bytes>, Failure> {
+        let Capture { options, task, incremental, .. } = &mut *self.capture;
+        let skip = |error: ConnectError| {
+            if options.is_strict() || !task.may_set_aside() {
+                return Err(error);
+            }
+            if query.is_ordered() {
+                return incremental.skipped(query.name.id(), &error);
+            }
+            // Another snapshot would repeat the first rows, and end at this one.
+            incremental.problems().mark_incomplete(Some(&query.name.id()), &error.to_string());
+            Ok(())
+        };
+        client.next_fitting_row(skip).await
     }
 
     fn emit(&mut self, (query, bytes): &Row, mark: SnapshotMark) -> Result<()> {

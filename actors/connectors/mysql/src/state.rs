@@ -24,6 +24,8 @@ pub(crate) struct State {
     pub(crate) xa_written_before: Option<BinlogPosition>,
     /// Whether `BOOLEAN` in DDL gives a boolean field, as it does for connectors that version 0.1.0 has started.
     pub(crate) keeps_booleans: bool,
+    /// The lists of columns in the last run. Formats before 17 lack them.
+    pub(crate) columns: Option<Lists>,
 }
 
 impl State {
@@ -40,24 +42,40 @@ impl State {
             snapshot_end: position("snapshot_end")?,
             xa_written_before: position("xa_written_before")?,
             keeps_booleans: stored::field(offset, "keeps_booleans")? == Some(true),
+            columns: stored::json_text(offset, "columns")?,
         })
     }
 
     pub(crate) fn to_json(&self) -> Json {
         let text = |position: &BinlogPosition| position.to_json().to_string();
-        json!({
+        let mut offset = json!({
             "lists": json!(self.lists).to_string(),
             "snapshot_end": self.snapshot_end.as_ref().map(text),
             "xa_written_before": self.xa_written_before.as_ref().map(text),
             "keeps_booleans": self.keeps_booleans,
-        })
+        });
+        if let Some(columns) = &self.columns {
+            offset["columns"] = json!(columns).to_string().into();
+        }
+        offset
     }
 }
 
 /// The lists of a configuration.
 pub(crate) fn lists(properties: &Properties) -> Lists {
+    lists_of(properties, &["database", "table"])
+}
+
+/// The filter that the stored lists of one kind make.
+pub(crate) fn filter(lists: &Lists, kind: &str) -> Result<NameFilter> {
+    let list = |name: &str| lists.get(&format!("{kind}.{name}.list")).map(String::as_str);
+    NameFilter::new(kind, list("include"), list("exclude"))
+        .map_err(|error| stored::unreadable("lists", error))
+}
+
+pub(crate) fn lists_of(properties: &Properties, kinds: &[&str]) -> Lists {
     let mut lists = Lists::new();
-    for kind in ["database", "table"] {
+    for kind in kinds {
         for names in [["include.list", "whitelist"], ["exclude.list", "blacklist"]] {
             let mut values =
                 names.iter().filter_map(|name| properties.get(&format!("{kind}.{name}")));
@@ -79,11 +97,6 @@ pub(crate) struct ListChange {
 
 impl ListChange {
     pub(crate) fn new(old: &[Lists]) -> Result<Self> {
-        let filter = |old: &Lists, kind: &str| {
-            let list = |name: &str| old.get(&format!("{kind}.{name}.list")).map(String::as_str);
-            NameFilter::new(kind, list("include"), list("exclude"))
-                .map_err(|error| stored::unreadable("lists", error))
-        };
         let filters = |kind| old.iter().map(|old| filter(old, kind)).collect::<Result<Vec<_>>>();
         Ok(Self {
             old_databases: filters("database")?,
@@ -116,6 +129,9 @@ mod tests {
         });
         let state = State::read(&offset).unwrap();
         assert_eq!(state.to_json(), offset);
+        let mut format_17 = offset.clone();
+        format_17["columns"] = r#"{"column.exclude.list":"a"}"#.into();
+        assert_eq!(State::read(&format_17).unwrap().to_json(), format_17);
         let change = ListChange::new(&state.lists).unwrap();
         assert_eq!(
             ["shop", "crm"].map(|database| change.adds(&TableName::new(database, "t"))),

@@ -1,9 +1,12 @@
 //! Follows the binlog and turns its events into records.
 
-mod history;
+mod cascades;
+pub(crate) mod history;
 mod incremental;
+mod passes;
 mod row_changes;
 mod statements;
+mod survey;
 mod tracker;
 mod xa;
 
@@ -55,7 +58,13 @@ pub(crate) async fn follow(
     }
     let mut start = start.clone();
     start.position.gtids.take_if(|_| !capture.server.has_gtids());
+    if let Some(gap) = Box::pin(history::check_galera_node(capture, &mut start)).await? {
+        return Ok(gap);
+    }
     if let Some(gap) = history::foreign_position(capture, &mut client, &start).await? {
+        if let Some(passes) = &capture.options.common.copy {
+            passes.note_restore();
+        }
         // Later writes and purges would hide the gap. At another server, the right one may come back.
         if start.server.as_deref() == Some(capture.server.identity()) {
             start.gap = Some(gap.0.clone());
@@ -115,6 +124,8 @@ struct Stream<'a> {
     /// The tables whose unknown labels this run has looked up. A lookup may scan the table.
     searched_labels: BTreeSet<TableName>,
     chunks: ChunkReader,
+    survey: survey::Survey,
+    cascades: cascades::Cascades,
     xa: xa::Transactions,
     /// How far the current file has been read. It is unknown until the first commit or heartbeat, because a server
     /// that is given GTIDs starts at the beginning of a file and skips what they cover.
@@ -127,6 +138,9 @@ struct Stream<'a> {
 
 impl<'a> Stream<'a> {
     fn new(capture: &'a mut Capture, start: &Checkpoint) -> Self {
+        let mut cascades = cascades::Cascades::default();
+        let names = capture.definitions.names();
+        cascades.unread.extend(names.filter(|name| capture.options.captures(name)).cloned());
         Self {
             tracker: Tracker::new(start, capture.server.identity()),
             origin: Origin::default(),
@@ -138,6 +152,8 @@ impl<'a> Stream<'a> {
             lookahead: Lookahead::default(),
             searched_labels: BTreeSet::new(),
             chunks: ChunkReader::default(),
+            survey: survey::Survey::default(),
+            cascades,
             xa: xa::Transactions::default(),
             read_to: None,
             has_moved: false,
@@ -268,6 +284,8 @@ impl<'a> Stream<'a> {
         let mut idle = Duration::ZERO;
         while idle < MAX_IDLE {
             self.take_signal().await?;
+            self.advance_survey().await?;
+            self.capture.incremental.repair_dropped();
             let wait = if self.advance_snapshots().await? { LINGER } else { IDLE_STEP };
             idle += wait;
             let capture = &mut *self.capture;

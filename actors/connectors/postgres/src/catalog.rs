@@ -10,6 +10,7 @@ use crate::config::Options;
 use crate::connection::quote;
 use crate::position::Lsn;
 use crate::session::Session;
+use crate::shape::{ATTRIBUTES, Attribute};
 
 /// The index that gives table `c` its key: the primary key, or else the replica identity or the first unique index.
 pub(crate) const KEY_INDEX: &str = "SELECT i.xmin AS created, i.indkey, i.indnkeyatts, i.indclass, i.indcollation,
@@ -61,6 +62,8 @@ pub(crate) struct Server {
     /// Whether the user is a superuser, or has the role that stands for one at a cloud provider.
     pub(crate) is_superuser: bool,
     pub(crate) can_create: bool,
+    /// Whether this is Amazon RDS or Aurora, which have their own ways to allow replication.
+    pub(crate) is_rds: bool,
     /// The next transaction id.
     pub(crate) next_xid: i64,
 }
@@ -77,6 +80,7 @@ pub(crate) async fn server(session: &mut Session) -> Result<Server> {
             AND rolname IN ('rds_superuser', 'cloudsqlsuperuser', 'azure_pg_admin', 'alloydbsuperuser',
                 'neon_superuser', 'supabase_privileged_role')) AS is_superuser,
         has_database_privilege(current_database(), 'create') AS can_create,
+        to_regrole('rds_replication') IS NOT NULL AS is_rds,
         txid_snapshot_xmax(txid_current_snapshot()) AS next_xid";
     session.select_one(sql).await
 }
@@ -105,6 +109,11 @@ pub(crate) struct TableInfo {
     /// A hash that changes with the columns, and when the table is rewritten.
     pub(crate) version: i64,
     pub(crate) is_rewritten: bool,
+    /// The table's file, and the highest number of a column.
+    pub(crate) file: u32,
+    pub(crate) width: u16,
+    /// In a layout, only the columns that events have.
+    pub(crate) attributes: Vec<Attribute>,
     /// Whether the table is partitioned, and so has no rows of its own.
     pub(crate) is_partitioned: bool,
     pub(crate) is_logged: bool,
@@ -158,6 +167,7 @@ pub(crate) async fn tables(session: &mut Session, only: Option<u32>) -> Result<V
         "SELECT c.oid::int8, n.nspname AS schema, c.relname AS name,
             coalesce(up.names, '[]') AS ancestors, coalesce(up.oids, '[]') AS ancestor_oids,
             c.relispartition AS is_partition, k.created::text::int8 AS key_xid, {VERSION} AS version,
+            c.relfilenode::int8 AS file, c.relnatts AS width, {ATTRIBUTES} AS attributes,
             (SELECT max(xmin::text::int8) FROM pg_inherits WHERE inhrelid = c.oid) AS attach_xid,
             -- ATTACH and DETACH PARTITION update the catalog row of every column but the system's.
             (SELECT (array_agg(a.xmin::text::int8 ORDER BY age(a.xmin) DESC))[1]

@@ -35,9 +35,12 @@ pub(crate) fn server_errors(options: &Options, server: &Server) -> Vec<ConfigErr
         errors.push(ConfigError::new("database.hostname", message));
     }
     if options.streams() && server.wal_level != "logical" {
+        let step = match server.is_rds {
+            true => "set rds.logical_replication to 1 in the parameter group",
+            false => "run `ALTER SYSTEM SET wal_level = logical`",
+        };
         let message = format!(
-            "the server's wal_level is {}, but change data capture needs logical; \
-             run `ALTER SYSTEM SET wal_level = logical` and restart the server",
+            "the server's wal_level is {}, but change data capture needs logical; {step} and restart the server",
             server.wal_level
         );
         errors.push(ConfigError::new("database.hostname", message));
@@ -70,9 +73,11 @@ async fn collect(
         match connect(Mode::Replication).await {
             Ok(replication) => replication.close().await,
             Err(error) if has_code(&error, "42501") => {
-                let message = format!(
-                    "user {user} may not use replication; run `ALTER ROLE {user} REPLICATION`"
-                );
+                let statement = match server.is_rds {
+                    true => format!("GRANT rds_replication TO {user}"),
+                    false => format!("ALTER ROLE {user} REPLICATION"),
+                };
+                let message = format!("user {user} may not use replication; run `{statement}`");
                 errors.push(ConfigError::new("database.user", message));
             }
             Err(error) => errors.push(connection_error(&error)),

@@ -9,6 +9,7 @@ use odeon_connect::{ConnectError, Result};
 use odeon_connect_cdc::{Chunk, ChunkRequest, TableId};
 
 use crate::catalog::TableInfo;
+use crate::copy::hooks;
 use crate::layout::Layout;
 use crate::pgoutput::{self, Cell};
 use crate::reader::Reader;
@@ -46,6 +47,10 @@ impl Chunks {
             return Ok(true);
         }
         let (table, following) = position_in(session, layout, &tables, first).await?;
+        let copy = reader.options.common.copy.clone();
+        if copy.is_some() {
+            hooks::prepare(session).await?;
+        }
         let locked = scan::lock(session, layout, table).await?;
         let Some(locked) = locked.filter(|locked| locked.version == table.version) else {
             return Ok(false);
@@ -68,15 +73,27 @@ impl Chunks {
             range_end = (end < locked.pages).then(|| vec![Cell::Text(format!("({end},0)").into())]);
         }
         session.timeout = reader.options.query_timeout;
-        session.start(&format!("{} LIMIT {}", scan.sql(&after, &condition), request.limit)).await?;
-        let (chunk, last_key) = receive(reader, session, &mut scan, request.limit).await?;
-        let next = last_key.or(range_end).map(|key| {
-            let mut cursor = scan.blank_cursor();
-            fill_cursor(&mut cursor, &key);
-            cursor.insert(0, table.oid.to_string());
-            cursor
-        });
-        reader.incremental.hold(chunk, next.or(following));
+        let sql = format!("{} LIMIT {}", scan.sql(&after, &condition), request.limit);
+        let mut blank = scan.blank_cursor();
+        let next = move |last_key: Option<Vec<Cell>>| {
+            let Some(key) = last_key.or(range_end) else {
+                return following;
+            };
+            fill_cursor(&mut blank, &key);
+            blank.insert(0, table.oid.to_string());
+            Some(blank)
+        };
+        if let Some(passes) = copy {
+            let mut reading =
+                Box::pin(hooks::reading(reader, &passes, session, layout, table, &scan)).await?;
+            let last_key =
+                hooks::receive(reader, session, (&mut scan, &sql), request, &mut reading).await?;
+            passes.hold(request, reading, next(last_key));
+        } else {
+            session.start(&sql).await?;
+            let (chunk, last_key) = receive(reader, session, &mut scan, request.limit).await?;
+            reader.incremental.hold(chunk, next(last_key));
+        }
         self.scan = Some((identity, scan));
         Ok(true)
     }

@@ -120,7 +120,7 @@ pub(crate) struct Config {
     #[schemars(range(min = 1))]
     status_update_interval_ms: u64,
     #[serde(flatten)]
-    common: CommonConfig,
+    pub(crate) common: CommonConfig,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

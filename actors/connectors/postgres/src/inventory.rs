@@ -16,6 +16,7 @@ use serde_json::Value as Json;
 
 use crate::catalog::{TableInfo, TableName};
 use crate::layout::Layout;
+use crate::shape::Shape;
 
 /// The tables of this many consecutive OIDs share a source partition.
 const PAGE_OIDS: u32 = 256;
@@ -55,6 +56,9 @@ pub(crate) struct Entry {
     /// Whether the table was created after the connector began, and its first rows have yet to be read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_new: bool,
+    /// The columns at the last review or snapshot. Formats before 17 lack them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shape: Option<Shape>,
 }
 
 impl Entry {
@@ -69,6 +73,7 @@ impl Entry {
             membership: layout.membership(table),
             version: None,
             is_new: false,
+            shape: Shape::of(table),
         }
     }
 }
@@ -188,6 +193,16 @@ impl Inventory {
         names
     }
 
+    /// Whether a change of a table's columns has given its rows values that its topic lacks.
+    pub(crate) fn is_reshaped(&self, table: &TableInfo) -> bool {
+        self.get(table.oid).is_some_and(|known| match &known.shape {
+            Some(shape) => shape.is_outdated(table),
+            None => {
+                known.state == State::New && table.attributes.iter().any(|column| column.is_filled)
+            }
+        })
+    }
+
     /// Whether a table had a parent that is not captured, at the last review.
     pub(crate) fn has_other_parent(&self, oid: u32) -> bool {
         self.other_parts.contains(&oid)
@@ -271,6 +286,7 @@ impl Inventory {
             entry.membership = self.get(oid).and_then(|known| known.membership);
             entry.state = self.state_as(oid, &entry.name);
             entry.is_new = self.is_new(oid);
+            entry.shape = self.get(oid).and_then(|known| known.shape.clone());
             self.needs_review |= entry.state != State::Complete;
         }
         self.set(oid, entry);

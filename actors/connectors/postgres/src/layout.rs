@@ -31,15 +31,25 @@ impl Layout {
 
     pub(crate) fn new(
         options: &Options,
-        tables: Vec<TableInfo>,
+        mut tables: Vec<TableInfo>,
         publication: Option<Publication>,
     ) -> Self {
         let none = Publication::default();
-        let root = |table: &TableInfo| {
-            let name = publication.as_ref().unwrap_or(&none).captured_as(options, table)?;
-            Some((table.oid, table.oid_of(name)))
-        };
-        Self { roots: tables.iter().filter_map(root).collect(), tables, publication }
+        let (published, mut roots) = (publication.as_ref().unwrap_or(&none), BTreeMap::new());
+        for table in &mut tables {
+            let mut attributes = std::mem::take(&mut table.attributes);
+            let Some(root) = published.captured_as(options, table) else {
+                continue;
+            };
+            roots.insert(table.oid, table.oid_of(root));
+            let listed = published.entry(table).and_then(|entry| entry.columns.as_ref());
+            attributes.retain(|column| {
+                listed.unwrap_or(&table.columns).contains(&column.name)
+                    && options.common.includes_column(&root.schema, &root.name, &column.name)
+            });
+            table.attributes = attributes;
+        }
+        Self { tables, publication, roots }
     }
 
     pub(crate) fn table(&self, oid: u32) -> Option<&TableInfo> {

@@ -7,7 +7,7 @@
 //! | Reading tables | `scan`, `chunks`, `visibility` |
 //! | The server's state | `catalog`, `layout`, `publication`, `slot`, `history`, `witness`, `locks`, `check` |
 //! | The wire protocol, because `tokio-postgres` has no replication mode | `session` |
-//! | Pure decoding | `pgoutput`, `position`, `types`, `values`, `defaults`, `table` |
+//! | Pure decoding | `pgoutput`, `position`, `types`, `values`, `defaults`, `table`, `shape` |
 //! | Connections for other connectors | [`connection`] |
 //!
 //! The slot never advances to a position that Kafka has not committed. A slot that is ahead of the stored position
@@ -19,6 +19,8 @@ mod check;
 mod chunks;
 mod config;
 pub mod connection;
+#[doc(hidden)]
+pub mod copy;
 mod defaults;
 mod fuzz;
 mod history;
@@ -35,6 +37,7 @@ mod relations;
 mod review;
 mod scan;
 mod session;
+mod shape;
 mod slot;
 mod snapshot;
 mod source;

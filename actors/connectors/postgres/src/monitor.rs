@@ -77,6 +77,10 @@ impl Monitor {
 
     /// The chunk that [`Self::step`] would read now.
     pub(crate) fn due_chunk(&self, reader: &Reader) -> Option<ChunkRequest> {
+        // A review may queue a repair, which a pass that has begun could not absorb.
+        if reader.options.common.copy.is_some() && self.review.is_some() && self.is_first_review {
+            return None;
+        }
         reader.incremental.next_chunk().filter(|_| reader.now() >= self.next_chunk)
     }
 
@@ -129,6 +133,9 @@ impl Monitor {
         reached: Lsn,
     ) -> Result<()> {
         if reached >= self.chunk_view.end && !reader.events.is_full() {
+            if let Some(passes) = &reader.options.common.copy {
+                passes.release(&mut reader.events);
+            }
             let rows = reader.incremental.release();
             reader.write_rows(rows)?;
         }
@@ -201,10 +208,10 @@ impl Monitor {
         let query_time = reader.now() - view.taken;
         let is_due = reader.now() >= self.next_check;
         let is_requested = is_due && reader.inventory.needs_review && self.review.is_none();
-        // The fingerprint does not cover the columns, which a review stores.
         if view.fingerprint != self.fingerprint || is_requested {
             let layout = Layout::read(session, &reader.options).await?;
             review::count_problems(reader, &self.layout, &layout);
+            crate::copy::hooks::survey(reader, &layout);
             self.must_publish = true;
             (self.layout, self.chunks) = (layout.into(), Chunks::default());
             self.fingerprint.clone_from(&view.fingerprint);
@@ -259,6 +266,10 @@ impl Monitor {
             return Err(error);
         }
         session.drain().await?;
+        if let Some(passes) = reader.options.common.copy.as_ref().filter(|_| error.is_fatal()) {
+            passes.fail(&request.table, &error.to_string());
+            return Ok(());
+        }
         match code.as_deref() {
             Some("55P03") => {
                 session.query("ROLLBACK AND CHAIN").await?;

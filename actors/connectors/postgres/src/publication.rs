@@ -23,6 +23,8 @@ pub(crate) struct Publication {
     /// Whether updates or deletes are published, and whether stored generated columns are.
     has_updates: bool,
     has_generated: bool,
+    /// The statements that are not published.
+    omitted: Vec<String>,
     /// Whether it has [`COMMENT`].
     pub(crate) is_marked: bool,
     /// Whether the connector adds the captured tables to it.
@@ -58,6 +60,8 @@ impl Publication {
         let sql = format!(
             "SELECT puballtables AS has_all_tables, pubupdate OR pubdelete AS has_updates, pubviaroot AS is_via_root,
                 current_setting('server_version_num')::int >= 150000 AS has_filters,
+                ARRAY(SELECT name FROM (VALUES ('insert', pubinsert), ('update', pubupdate), ('delete', pubdelete),
+                    ('truncate', pubtruncate)) kinds (name, is_sent) WHERE NOT is_sent) AS omitted,
                 coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false) AS has_generated,
                 coalesce(obj_description(p.oid, 'pg_publication') = '{COMMENT}', false) AS is_marked,
                 (SELECT coalesce(json_object_agg(prrelid, r.oid::int8), '{{}}') FROM pg_publication_rel r
@@ -155,6 +159,39 @@ impl Publication {
     /// Whether the application can still update a table that this publication has.
     pub(crate) fn is_safe(&self, server: &Server, table: &TableInfo) -> bool {
         !self.has_updates || can_update(server, table, self.has_generated)
+    }
+
+    /// Describes the statements that the connector captures but the server does not send, with the next step.
+    pub(crate) fn omission(
+        &self,
+        options: &Options,
+        server: &Server,
+        tables: &[TableInfo],
+    ) -> Option<String> {
+        let mut lacking = options.common.operations();
+        lacking.retain(|name| self.omitted.iter().any(|omitted| omitted == name));
+        if lacking.is_empty() {
+            return None;
+        }
+        let name = quote(&options.publication);
+        let unfit = tables.iter().find(|table| {
+            !table.is_partitioned
+                && self.entry(table).is_some()
+                && !can_update(server, table, self.has_generated)
+        });
+        let step = match unfit {
+            Some(table) => {
+                format!("first prepare table {}: {}", table.name.quoted(), identity_problem(table))
+            }
+            None => format!(
+                "run `ALTER PUBLICATION {name} SET (publish = 'insert, update, delete, truncate')`"
+            ),
+        };
+        Some(format!(
+            "publication {name} does not send these operations: {}. If that is intended, list them in \
+             skipped.operations. Otherwise {step}",
+            lacking.join(", ")
+        ))
     }
 
     /// The entry through which a table's changes are sent.

@@ -92,6 +92,7 @@ impl Reader {
         let stored = task.position(&options.common.partition());
         let incremental = Incremental::new(&options.common, task, stored)?;
         incremental.problems().retain(|table| options.captures(&table.namespace, &table.table));
+        incremental.problems().watch_writes(options.is_strict);
         let inventory = Inventory::load(task.positions(), &options.common.topic_prefix)?;
         let stored = stored.map(Position::read).transpose()?;
         let owner = stored.as_ref().and_then(|position| position.owner.clone());
@@ -128,7 +129,7 @@ impl Reader {
         let start = match (&stored, reader.options.streams()) {
             (_, true) => reader.prepare(&mut session, stored.as_ref()).await?,
             (Some(_), false) => Start::Stored,
-            (None, false) => Start::New { slot: None },
+            (None, false) => Start::New { slot: None, can_search: false },
         };
         reader.position = stored.unwrap_or_default();
         let publication = &reader.options.publication;
@@ -149,9 +150,17 @@ impl Reader {
                 drop(session.query(BEGIN).await?)
             }
             Start::Stored | Start::Unverified { .. } => self.position.snapshot = None,
-            Start::New { slot } => {
+            Start::New { slot, can_search } => {
+                Box::pin(crate::copy::hooks::start_over(&self, &mut session)).await?;
+                let commit = self.begin(&mut session, slot, takes_snapshots).await?;
+                if let Some(slot) = slot.filter(|_| can_search) {
+                    if !Box::pin(witness::is_quiet(&self, slot, commit)).await {
+                        self.problems().discard_position();
+                    }
+                    slot::take_over(&mut session, &self.task, &options.slot, &self.owner).await?;
+                }
                 self.position = Position {
-                    commit: self.begin(&mut session, slot, takes_snapshots).await?,
+                    commit,
                     snapshot: takes_snapshots.then(SnapshotPosition::default),
                     ..Position::default()
                 };
@@ -196,6 +205,7 @@ impl Reader {
         );
         let mut monitor = Monitor::default();
         loop {
+            self.incremental.repair_dropped();
             monitor.step(&mut self, CATALOG_TIMEOUT).await?;
             // Without a stream, a chunk has nothing to wait for.
             monitor.advance(&mut self, &mut Relations::default(), Lsn(u64::MAX)).await?;
@@ -225,6 +235,11 @@ impl Reader {
     /// Whether the task continues without a table whose columns or values cause this error.
     pub(crate) fn tolerates(&self, error: &ConnectError) -> bool {
         !self.options.is_strict && error.is_fatal() && code(error).is_none()
+    }
+
+    /// Whether the task skips and reports a row whose values cause this error.
+    pub(crate) fn skips_row(&self, error: &ConnectError) -> bool {
+        self.task.may_set_aside() && self.options.streams() && self.tolerates(error)
     }
 
     /// Takes the connection for queries, or opens one. The caller returns it unless a query failed.
@@ -277,6 +292,9 @@ impl Reader {
             self.position.timeline = Some(history.at(self.position.reach()).clone());
         }
         let mut batch = std::mem::take(&mut self.events).batch;
+        if let Some(passes) = &self.options.common.copy {
+            passes.store(&mut batch)?;
+        }
         let mut offset = self.position.offset();
         self.incremental.write(&mut offset);
         self.inventory.report_vacated(self.incremental.problems());
@@ -294,11 +312,16 @@ impl Reader {
         Ok(self.batches.send(batch).await?)
     }
 
-    /// Starts a new batch with a row that is too large to read, so that `errors.tolerance` decides.
+    /// Skips and reports a row that is too large to read. If `errors.tolerance` is set, that decides instead.
     pub(crate) async fn reject_oversized(&mut self, topic: &str, bytes: usize) -> Result<()> {
-        self.flush().await?;
         let reason =
             format!("a row has {bytes} bytes as text, but the limit is {MAX_MESSAGE_BYTES}");
+        if !self.options.is_strict && !self.task.properties().contains_key("errors.tolerance") {
+            let cause = format!("{reason}; shorten the row");
+            self.problems().mark_incomplete(self.problems().table_of(topic).as_ref(), &cause);
+            return Ok(());
+        }
+        self.flush().await?;
         self.events.batch.reject(Record::to(topic), reason);
         self.events.add_bytes(bytes);
         Ok(())
@@ -329,7 +352,9 @@ impl Reader {
                 || TypeInfo { oid, name: name.clone(), is_scalar: true, ..TypeInfo::default() };
             types.by_oid.entry(oid).or_insert_with(base);
         }
-        CapturedTable::new(&self.emitter, &types, name, columns)
+        let table = CapturedTable::new(&self.emitter, &types, name, columns)?;
+        self.problems().register_topic(table.events.topic(), name.id());
+        Ok(table)
     }
 
     /// The location of a row that a snapshot reads now.
@@ -391,6 +416,12 @@ impl Reader {
         let publication = &layout.publication;
         let mut resumes = stored
             .is_some_and(|position| mode != SnapshotMode::Always || position.snapshot.is_some());
+        let skipped = stored.filter(|_| !resumes);
+        let can_search = skipped.is_some_and(|position| {
+            position.gap.is_none()
+                && publication.is_some()
+                && slot::gap(options, slot.as_ref(), position, history, self.server.lsn).is_none()
+        });
         if let Some(position) = stored.filter(|_| resumes) {
             let dropped = || format!("publication {} does not exist", quote(&options.publication));
             let (end, reach) = (self.server.lsn, position.reach());
@@ -421,6 +452,14 @@ impl Reader {
                 }
             }
         }
+        self.problems().check_reset();
+        if skipped.is_some() && !can_search {
+            self.problems().discard_position();
+        }
+        let names = layout.tables.iter().map(|table| table.name.to_string());
+        if let Some(text) = options.common.unmatched_entries(names) {
+            tracing::warn!(connector, "{text}");
+        }
         for name in self.inventory.mark_unpublished(&layout) {
             self.problems().mark_incomplete(Some(&name.id()), unpublished::INTERRUPTED);
         }
@@ -445,7 +484,7 @@ impl Reader {
             slot::remove(session, &options.slot).await?;
         }
         let slot = slot.and_then(|slot| slot.confirmed);
-        Ok(Start::New { slot })
+        Ok(Start::New { slot, can_search })
     }
 
     /// Whether a new snapshot follows a gap. The gap is then reported.
@@ -465,13 +504,16 @@ impl Reader {
         let Start::Unverified { slot } = start else {
             return Ok(start);
         };
-        let is_same = witness::matches(self, slot).await?;
+        let is_same = witness::matches(self, slot, self.position.commit).await?;
         slot::take_over(session, &self.task, &self.options.slot, &self.owner).await?;
         let cause = "the server's log has other transactions than the connector has read, so it was restored";
         Ok(if is_same {
             Start::Stored
         } else if self.accepts_gap(cause) {
-            Start::New { slot: Some(slot) }
+            if let Some(passes) = &self.options.common.copy {
+                passes.note_restore();
+            }
+            Start::New { slot: Some(slot), can_search: false }
         } else {
             Start::Gap(cause.to_owned())
         })
@@ -576,6 +618,7 @@ pub(crate) enum Start {
     Unverified { slot: Lsn },
     /// Nowhere, for a cause that must be stored because later writes would hide it.
     Gap(String),
-    /// At the present, or at the slot's position if there is a slot and no snapshot is taken.
-    New { slot: Option<Lsn> },
+    /// At the present, or at the slot's position if there is a slot and no snapshot is taken. `can_search` means
+    /// that this skips a part of the log which the slot still has.
+    New { slot: Option<Lsn>, can_search: bool },
 }

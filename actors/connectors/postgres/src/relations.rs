@@ -322,6 +322,7 @@ fn streamed_entry((name, root): Target, is_partitioned: bool, columns: Vec<Colum
         membership: None,
         version: None,
         is_new: false,
+        shape: None,
     }
 }
 

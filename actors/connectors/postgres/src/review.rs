@@ -60,6 +60,21 @@ impl Review {
             {
                 reader.problems().mark_incomplete(Some(&entry.name.id()), unpublished::INTERRUPTED);
             }
+            if let Some(entry) = entry.as_mut().filter(|entry| entry.state == State::Complete)
+                && layout.table(oid).is_some_and(|table| reader.inventory.is_reshaped(table))
+            {
+                // Without a key, or with another one, a snapshot would repeat the rows instead of replacing them.
+                let old = reader.inventory.get(oid).and_then(|known| known.shape.as_ref());
+                let keeps_key =
+                    old.zip(entry.shape.as_ref()).is_none_or(|(old, new)| old.key == new.key);
+                let has_key = !entry.key.is_empty()
+                    || layout.table(entry.root).is_some_and(|root| !root.key.is_empty());
+                if has_key && keeps_key && reader.incremental.repairs(&entry.name.id()) {
+                    entry.state = State::Missing;
+                } else {
+                    reader.problems().mark_reshaped(&entry.name.id());
+                }
+            }
             if let Some(entry) = entry.as_mut().filter(|entry| entry.state == State::Missing) {
                 match queue_snapshot(reader, oid, entry, &names) {
                     Ok(()) => {

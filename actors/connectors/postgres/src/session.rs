@@ -77,7 +77,13 @@ impl Session {
                 backend: None,
                 is_busy: false,
             };
-            let key = login::log_in(&mut session, settings, mode, application).await?;
+            // The server may reject a login only for a time, as while a password is rotated.
+            let key = match login::log_in(&mut session, settings, mode, application).await {
+                Err(error) if connection::code(&error).is_some() => {
+                    return Err(ConnectError::retriable(error));
+                }
+                key => key?,
+            };
             session.backend = key.map(|(pid, secret)| {
                 Arc::new(Backend { settings: settings.clone(), address, pid, secret })
             });

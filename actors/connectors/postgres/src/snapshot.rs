@@ -106,9 +106,14 @@ impl Snapshot<'_> {
             let options = &self.reader.options;
             let is_deferred = layout.is_deferred(table)
                 || options.streams() && !options.is_strict && layout.readable(table).is_none();
-            let Some(entry) = entry.filter(|_| !is_finished && !is_deferred) else {
+            let Some(mut entry) = entry.filter(|_| !is_finished && !is_deferred) else {
                 continue;
             };
+            // An earlier task has read the first rows.
+            if self.start.table == table.name.to_string() {
+                entry.shape =
+                    self.reader.inventory.get(table.oid).and_then(|known| known.shape.clone());
+            }
             if options.streams() && !layout.is_published(table) {
                 self.reader
                     .problems()
@@ -159,9 +164,18 @@ impl Snapshot<'_> {
             self.reader.events.add_bytes(message.body.len());
             let mut cells = pgoutput::data_row(message.body)?;
             scan.captured.allow_nulls(&self.reader.emitter, &cells)?;
+            let key = scan.split_key(&mut cells);
+            let values = match scan.captured.row(cells) {
+                Err(error) if self.reader.skips_row(&error) => {
+                    let name = layout.root(table).unwrap_or(table).name.id();
+                    self.reader.incremental.skipped(name, &error)?;
+                    continue;
+                }
+                values => values?,
+            };
             let row = Row {
-                key: scan.split_key(&mut cells),
-                values: scan.captured.row(cells)?,
+                key,
+                values,
                 shared: Arc::clone(&shared),
                 events: Arc::clone(&scan.captured.events),
             };

@@ -164,6 +164,7 @@ impl Stream {
             }
             self.advance_monitor().await?;
             self.maintain(status_interval).await?;
+            self.reader.incremental.repair_dropped();
             let is_full = self.reader.events.is_full();
             if self.reader.incremental.take_changed() || self.reader.inventory.has_changes() {
                 (self.has_moved, self.due.position) = (true, Duration::ZERO);
@@ -397,7 +398,7 @@ impl Stream {
                     )?;
                 }
                 match table.change(&reader.emitter, row) {
-                    Err(error) if reader.tolerates(&error) => {
+                    Err(error) if reader.skips_row(&error) => {
                         return reader
                             .incremental
                             .skipped(TableId::new(&table.schema, &table.name), &error);
@@ -489,6 +490,13 @@ impl Stream {
         let Some(table) = self.relations.captured(relation) else {
             return Ok(());
         };
+        if let Some(passes) = &reader.options.common.copy {
+            if !is_written {
+                let order = (&self.monitor.chunk_view, id.xid);
+                crate::copy::hooks::change(passes, table, change, order, &mut reader.events);
+            }
+            return Ok(());
+        }
         let unavailable = table.unavailable.take().unwrap_or_default();
         // The held chunk has the row as it was before this change. That state goes first, because the change may lack
         // large values.

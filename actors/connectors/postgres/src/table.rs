@@ -24,6 +24,8 @@ struct Field {
     /// What a required column has instead of a null.
     fallback: Value,
     placeholder: Option<Value>,
+    /// Whether an array keeps its text if it has several dimensions, or does not start at 1.
+    keeps_bounds: bool,
 }
 
 #[derive(Debug)]
@@ -77,6 +79,8 @@ impl CapturedTable {
             let mut schema = codec.schema();
             // Events gain a generated column when the publication does, and a registry accepts only an optional field.
             schema.optional = !info.is_required || info.is_generated && !is_key;
+            // A copy gets a null rather than an invented value.
+            schema.optional |= types.options.common.copy.is_some();
             let default = info.default.as_deref();
             schema.default =
                 default.and_then(|sql| default_value(types.name(info.type_oid), &codec, sql));
@@ -85,6 +89,8 @@ impl CapturedTable {
                 cell,
                 fallback: schema.default.clone().unwrap_or_else(|| codec.zero()),
                 placeholder: placeholder(&schema, &types.options.placeholder),
+                keeps_bounds: matches!(codec, Codec::Array(_))
+                    && types.options.common.has_native_target(),
                 codec,
             });
             columns.push(Column {
@@ -136,6 +142,7 @@ impl CapturedTable {
     fn note_unchanged(&mut self, old: Option<&[Cell]>, new: &[Cell]) {
         for (index, field) in self.fields.iter().enumerate() {
             if new.get(field.cell) == Some(&Cell::Unchanged) && self.events.uses(index) {
+                self.unavailable.get_or_insert_default().indexes.push(index);
                 self.unavailable
                     .get_or_insert_default()
                     .columns
@@ -264,9 +271,18 @@ impl CapturedTable {
                     Value::Null
                 }),
                 Cell::Text(bytes) => {
-                    let value = Text::try_from(bytes)
-                        .ok()
-                        .and_then(|text| field.codec.decode(text, &mut loss));
+                    let text = Text::try_from(bytes).map_err(|_| {
+                        ConnectError::fatal(format!(
+                            "a value of column {table}.{} is not UTF-8; correct it, or exclude the column",
+                            column.name
+                        ))
+                    })?;
+                    let value = match text.as_bytes()[..] {
+                        [b'[', ..] | [b'{', b'{', ..] if field.keeps_bounds => {
+                            Some(Value::String(text))
+                        }
+                        _ => field.codec.decode(text, &mut loss),
+                    };
                     value.ok_or_else(|| {
                         ConnectError::fatal(format!(
                             "failed to decode a value of column {table}.{}",

@@ -91,17 +91,36 @@ impl Types<'_> {
                 .nested(element, modifier, depth + 1)
                 .map(|element| Codec::Array(element.into())),
             (.., Some(labels)) => Some(Codec::Enum(labels.join(","))),
+            _ if info.is_scalar && self.options.common.has_native_target() => {
+                self.native(&info.name, modifier)
+            }
             _ if info.is_scalar => self.scalar(&info.name, modifier),
             _ => None,
         };
-        let unknown = Codec::Unknown(self.options.common.binaries);
+        let unknown = match self.options.common.copy {
+            Some(_) => Codec::Text(Schema::string()),
+            None => Codec::Unknown(self.options.common.binaries),
+        };
         known.or(self.options.includes_unknown_types.then_some(unknown))
+    }
+
+    /// Keeps the text of the types whose schemas cannot express every value. The schema still selects the copy's type.
+    fn native(&self, name: &str, modifier: i32) -> Option<Codec> {
+        let codec = self.scalar(name, modifier)?;
+        Some(match name {
+            "numeric" | "date" | "timetz" | "timestamp" | "timestamptz" | "interval" => {
+                Codec::Text(codec.schema())
+            }
+            "json" | "jsonb" => Codec::Text(codec.schema().parameter(format!("odeon.{name}"), "1")),
+            _ => codec,
+        })
     }
 
     fn scalar(&self, name: &str, modifier: i32) -> Option<Codec> {
         let (options, common) = (self.options, &self.options.common);
         let size = u32::try_from(modifier).ok();
         let digits = size.unwrap_or(6).min(6);
+        let cents = if common.copy.is_some() { self.money_digits } else { options.money_scale };
         Some(match name {
             "bool" => Codec::Bool,
             "int2" => Codec::Int16,
@@ -125,9 +144,9 @@ impl Types<'_> {
                 Codec::Numeric { format, scale }
             }
             "money" => Codec::Money {
-                format: common.decimals.format(None, Some(options.money_scale)),
+                format: common.decimals.format(None, Some(cents)),
                 digits: self.money_digits,
-                scale: options.money_scale,
+                scale: cents,
             },
             "bytea" => Codec::Bytea(common.binaries),
             "bit" | "varbit"

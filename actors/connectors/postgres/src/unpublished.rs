@@ -41,6 +41,10 @@ pub(crate) async fn publish(
     let Some(publication) = &layout.publication else {
         return Ok(false);
     };
+    // The end is reported too, since changes were missed after an earlier acknowledgement.
+    if reader.problems().set_notice("operations", publication.omission(options, server, tables)) {
+        reader.problems().mark_incomplete(None, "the publication has left out some operations");
+    }
     let (mut problems, mut retries) = (Vec::new(), false);
     for table in publication.harmed(server, tables) {
         let (name, cause) = (table.name.quoted(), identity_problem(table));
@@ -49,8 +53,11 @@ pub(crate) async fn publish(
             format!("PostgreSQL rejects UPDATE and DELETE on the published table {name}: {cause}"),
         ));
     }
-    for table in publication.missing(options, server, tables) {
-        problems.push((table, left_out(reader, layout, publication, table)));
+    // A copy's sink reports its unpublished tables, until an operator excludes them.
+    if options.common.copy.is_none() {
+        for table in publication.missing(options, server, tables) {
+            problems.push((table, left_out(reader, layout, publication, table)));
+        }
     }
     let changes = [
         ("DROP", publication.to_drop(server, tables)),
@@ -105,7 +112,7 @@ fn alter(reader: &Reader, action: &str, table: &TableInfo) -> String {
 }
 
 /// Why a captured table is not streamed, and the next step. No step makes the application's writes fail.
-fn left_out(
+pub(crate) fn left_out(
     reader: &Reader,
     layout: &Layout,
     publication: &Publication,

@@ -39,7 +39,7 @@ pub(crate) struct View {
     flush_delay_ms: u64,
     #[serde(skip)]
     pub(crate) taken: Duration,
-    /// Changes with the tables, their keys, the publications and the members of roles.
+    /// Changes with the tables, their columns and keys, the enums, the publications and the members of roles.
     pub(crate) fingerprint: String,
 }
 
@@ -56,6 +56,9 @@ impl View {
                 (3000 * date_part('epoch', current_setting('wal_writer_delay')::interval))::int8 AS flush_delay_ms,
                 (SELECT sum(hashtext(xmin::text))::text FROM (
                     SELECT xmin FROM pg_class WHERE relkind IN ('r', 'p', 'i') AND relpersistence <> 't'
+                    UNION ALL SELECT a.xmin FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid
+                        WHERE attrelid >= 16384 AND attnum > 0 AND relkind = 'r' AND relpersistence <> 't'
+                    UNION ALL SELECT xmin FROM pg_enum
                     UNION ALL SELECT xmin FROM pg_namespace UNION ALL SELECT xmin FROM pg_inherits
                     UNION ALL SELECT xmin FROM pg_publication UNION ALL SELECT xmin FROM pg_auth_members
                     UNION ALL SELECT xmin FROM pg_depend WHERE refclassid = 'pg_publication'::regclass) versions)
@@ -69,6 +72,11 @@ impl View {
     pub(crate) fn sees(&self, xid: u32) -> bool {
         let bound = if self.is_standby { self.xmin } else { self.xmax };
         precedes(xid, bound as u32) && !self.running.iter().any(|running| *running as u32 == xid)
+    }
+
+    /// Whether the view sees a committed transaction, or might on a standby.
+    pub(crate) fn may_see(&self, xid: u32) -> bool {
+        self.sees(xid) || self.is_standby && precedes(xid, self.xmax as u32)
     }
 
     /// Lowers the high watermark with what another view shows. The log may end with records that are no commits,

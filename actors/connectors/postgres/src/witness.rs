@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use odeon_connect::Result;
+use odeon_connect_cdc::Problems;
 use serde::{Deserialize, Serialize};
 
 use crate::connection::context;
@@ -71,11 +72,20 @@ impl Comparison {
     }
 }
 
-/// Whether the log between the slot and the position is the one that was read. It does not move the slot.
-pub(crate) async fn matches(reader: &Reader, confirmed: Lsn) -> Result<bool> {
-    let (witness, position) = (reader.position.witness.as_ref(), reader.position.commit);
-    let Some(comparison) =
-        witness.and_then(|witness| Comparison::new(witness, confirmed, position))
+/// Whether the log is known to have no change of a captured table between the position and `end`.
+pub(crate) async fn is_quiet(reader: &Reader, confirmed: Lsn, end: Lsn) -> bool {
+    let position = &reader.position;
+    let is_complete =
+        |last: &Witness| last.transaction.is_none() || Lsn(last.since) < position.commit;
+    let search = Box::pin(matches(reader, confirmed, end));
+    position.witness.as_ref().is_some_and(is_complete)
+        && reader.task.within(Problems::SEARCH_TIMEOUT, search).await == Some(Ok(true))
+}
+
+/// Whether the log between the slot and `end` has only what was read. It does not move the slot.
+pub(crate) async fn matches(reader: &Reader, confirmed: Lsn, end: Lsn) -> Result<bool> {
+    let witness = reader.position.witness.as_ref();
+    let Some(comparison) = witness.and_then(|witness| Comparison::new(witness, confirmed, end))
     else {
         return Ok(true);
     };
@@ -108,7 +118,7 @@ async fn compare(
     session: &mut Session,
     mut comparison: Comparison,
 ) -> Result<bool> {
-    let mut begun = None;
+    let (mut begun, skipped) = (None, reader.position.commit..comparison.end);
     loop {
         let message = next_message(reader, session).await?;
         if message.tag == b'N' {
@@ -128,6 +138,13 @@ async fn compare(
                 Logical::Begin { xid, commit, commit_time_us } => {
                     begun = Some((commit, (xid, commit_time_us)));
                     comparison.reach(commit)
+                }
+                Logical::Row { relation, .. }
+                    if begun.is_some_and(|(commit, _)| skipped.contains(&commit))
+                        && reader.inventory.contains(relation)
+                        && reader.inventory.get(relation).is_none() =>
+                {
+                    None
                 }
                 Logical::Row { .. } | Logical::Truncate(_) => {
                     begun.take().and_then(|found| comparison.read(found))

@@ -61,11 +61,12 @@ struct Upsert<'a> {
 }
 
 impl Action {
-    /// Returns `None` for a record without a value that has nothing to delete.
+    /// Returns `None` for a record without a value that has nothing to delete. The document lacks the `omitted` fields.
     pub(crate) fn new(
         record: &SinkRecord,
         config: &SearchConfig,
         names: &Names,
+        omitted: &[&str],
     ) -> Result<Option<Self>, Fault> {
         let ignores_key = config.ignores_key(&record.topic);
         let operation = match (record.value.value.is_null(), config.behavior_on_null_values) {
@@ -101,9 +102,17 @@ impl Action {
         let mut action = Self { operation, index, id, version, lines: Vec::with_capacity(256) };
         action.write_metadata(config)?;
         if operation != Operation::Delete {
-            action.write_document(record, config)?;
+            action.write_document(record, config, omitted)?;
         }
         Ok(Some(action))
+    }
+
+    /// Adds a field to the document of an [`Operation::Index`].
+    pub(crate) fn add_field(&mut self, name: &str, value: &serde_json::Value) {
+        self.lines.truncate(self.lines.len() - "}\n".len());
+        let comma = if self.lines.ends_with(b"{") { "" } else { "," };
+        let name = serde_json::Value::from(name);
+        self.lines.extend_from_slice(format!("{comma}{name}:{value}}}\n").as_bytes());
     }
 
     fn write_metadata(&mut self, config: &SearchConfig) -> Result<(), Fault> {
@@ -130,13 +139,18 @@ impl Action {
         Ok(())
     }
 
-    fn write_document(&mut self, record: &SinkRecord, config: &SearchConfig) -> Result<(), Fault> {
+    fn write_document(
+        &mut self,
+        record: &SinkRecord,
+        config: &SearchConfig,
+        omitted: &[&str],
+    ) -> Result<(), Fault> {
         let shape = match config.ignores_schema(&record.topic) {
             true => Shape::Converter,
             false => Shape::Mapped { compact_maps: config.compact_map_entries },
         };
         let (value, schema) = (&record.value.value, record.value.schema.as_deref());
-        let fields = Json { value, schema, shape }.fields().ok_or_else(|| {
+        let mut fields = Json { value, schema, shape }.fields().ok_or_else(|| {
             Fault::Malformed(format!(
                 "a document must be an object, but the value is of type {}; for JSON text, set \
                  value.converter=JsonConverter and value.converter.schemas.enable=false, or else add the transform \
@@ -144,6 +158,7 @@ impl Action {
                 value.type_name()
             ))
         })?;
+        fields.retain(|(name, _)| !omitted.contains(name));
         let timestamp = match &config.data_stream_timestamp_field[..] {
             _ if self.operation != Operation::Create => None,
             [] => record.timestamp_ms.map(Value::Int64),

@@ -60,6 +60,9 @@ pub(crate) struct SearchConfig {
     /// Whether a map with string keys is an object, instead of an array of `key` and `value` objects.
     #[serde(default = "enabled")]
     pub(crate) compact_map_entries: bool,
+    /// A field with this content keeps the value that its document has.
+    #[serde(default = "placeholder")]
+    pub(crate) unavailable_value_placeholder: String,
     /// Whether a record replaces its document (`insert`), or is merged into it (`upsert`).
     #[serde(default)]
     pub(crate) write_method: WriteMethod,
@@ -238,6 +241,10 @@ enum TlsProtocol {
 /// Confluent's defaults are empty strings, so an empty value means that a key is not set.
 pub(crate) fn given(value: Option<&String>) -> Option<&str> {
     value.map(String::as_str).filter(|value| !value.is_empty())
+}
+
+fn placeholder() -> String {
+    odeon_connect_cdc::unavailable::Placeholder::DEFAULT.into()
 }
 
 impl SearchConfig {

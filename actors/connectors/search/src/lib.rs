@@ -16,6 +16,7 @@ mod response;
 mod sink;
 #[cfg(test)]
 mod tests;
+mod unchanged;
 
 use odeon_connect::Plugin;
 

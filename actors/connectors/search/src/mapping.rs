@@ -37,3 +37,41 @@ pub(crate) fn of(schema: &Schema, compact_maps: bool) -> Json {
     };
     json!({"type": name})
 }
+
+/// The part of the mapping `wanted` that `existing` lacks. An object with its own rules for new fields gets none.
+pub(crate) fn missing(wanted: &Json, existing: &Json) -> Option<Json> {
+    if existing.is_null() {
+        return Some(wanted.clone());
+    } else if ["type", "dynamic", "dynamic_templates", "enabled"]
+        .iter()
+        .any(|key| existing.get(*key).is_some())
+    {
+        return None;
+    }
+    let fields = wanted["properties"].as_object()?.iter();
+    let fields: Map<_, _> = fields
+        .filter_map(|(name, field)| {
+            Some((name.clone(), missing(field, &existing["properties"][name])?))
+        })
+        .collect();
+    (!fields.is_empty()).then(|| json!({"properties": fields}))
+}
+
+/// The path of a field that may have a fraction, which the server drops because `existing` maps it as an integer.
+pub(crate) fn truncated<'a>(schema: &'a Schema, existing: &Json) -> Option<Vec<&'a str>> {
+    let has_fraction = match (schema.logical(), &schema.kind) {
+        (_, Type::Array(items)) => return truncated(items, existing),
+        (_, Type::Struct(fields)) => {
+            return fields.iter().find_map(|field| {
+                let mut path = truncated(&field.schema, &existing["properties"][&*field.name])?;
+                path.insert(0, &*field.name);
+                Some(path)
+            });
+        }
+        (Some(Logical::Decimal), _) => schema.scale() > Some(0),
+        (_, kind) => matches!(kind, Type::Float32 | Type::Float64),
+    };
+    let is_integer =
+        matches!(existing["type"].as_str(), Some("byte" | "short" | "integer" | "long"));
+    (has_fraction && is_integer).then(Vec::new)
+}

@@ -59,8 +59,12 @@ impl Replay {
         if let Some(lost) = lost.min() {
             return Err(*lost);
         }
-        let held = self.awaited.values().map(|one| one.offset).chain(self.unchecked);
-        Ok(held.min().unwrap_or(undelivered.start))
+        Ok(self.first().unwrap_or(undelivered.start))
+    }
+
+    /// The offset of the first skipped record.
+    pub(crate) fn first(&self) -> Option<i64> {
+        self.awaited.values().map(|one| one.offset).chain(self.unchecked).min()
     }
 }
 

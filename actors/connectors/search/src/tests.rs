@@ -32,6 +32,7 @@ fn action(settings: &str, record: Record) -> Result<Option<Action>, Fault> {
         &SinkRecord::new(record.partition(2).offset(7)),
         &config,
         &Names::new(&config).unwrap(),
+        &[],
     )
 }
 

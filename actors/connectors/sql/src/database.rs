@@ -20,6 +20,10 @@ pub(crate) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Precedes the number of the rejected parameter, from 1, at the end of a [`SqlError::Data`].
 pub(crate) const PARAMETER: &str = " in the parameter $";
 
+/// Follows the error of a foreign key.
+const FOREIGN_KEY_ADVICE: &str =
+    "Topics have no order among each other. To keep all rows, drop the foreign key in the target";
+
 /// The text of a statement, and its parameters.
 pub(crate) type Statement<'a> = (String, Vec<&'a Param>);
 
@@ -41,25 +45,32 @@ pub(crate) struct ServerTypes {
 
 /// Why a statement failed, by what the caller should do about it.
 #[derive(Debug)]
-pub(crate) enum SqlError {
+pub enum SqlError {
     /// The database will never accept one of the values, or a name in DDL.
     Data(String),
+    /// A unique index has the value in another row.
+    Duplicate(String),
     /// A table or column is not as the statement assumes.
     Schema(String),
     /// A deadlock or a serialization failure. The transaction can be repeated.
     Contention(String),
+    /// One table cannot be used, as with a lock or a missing privilege. The session works after a rollback.
+    Table(ConnectError),
+    /// Any other failure, after which the session may be unusable.
     Other(ConnectError),
 }
 
-pub(crate) type SqlResult<T> = Result<T, SqlError>;
+/// The result of a statement.
+pub type SqlResult<T> = Result<T, SqlError>;
 
 impl From<SqlError> for ConnectError {
     fn from(error: SqlError) -> Self {
         match error {
-            SqlError::Data(message) | SqlError::Schema(message) | SqlError::Contention(message) => {
-                Self::retriable(message)
-            }
-            SqlError::Other(error) => error,
+            SqlError::Data(message)
+            | SqlError::Duplicate(message)
+            | SqlError::Schema(message)
+            | SqlError::Contention(message) => Self::retriable(message),
+            SqlError::Table(error) | SqlError::Other(error) => error,
         }
     }
 }
@@ -212,12 +223,13 @@ impl Database {
     }
 
     /// Warns about URL parameters without effect, and about a session that is not in `zone`, the value of `key`.
+    /// Returns the latter as a problem for the status, unless the user has chosen the zone.
     pub(crate) async fn warn_about_settings(
         &mut self,
         endpoint: &Endpoint,
         (key, zone): (&str, &TimeZone),
         task: &TaskContext,
-    ) -> Result<(), ConnectError> {
+    ) -> Result<Option<String>, ConnectError> {
         let (connector, parameters) = (task.connector(), &endpoint.ignored);
         if !parameters.is_empty() {
             tracing::warn!(
@@ -227,16 +239,37 @@ impl Database {
             );
         }
         let now = self.now().await?;
-        if now.session.is_some() && now.session != time::to_local(now.utc, zone) {
-            task.count_event("time_zone_mismatches", 1);
-            tracing::warn!(
-                connector,
-                session_zone = self.session_zone(),
-                "the MySQL session is not in the time zone of {key}, so TIMESTAMP values are shifted by the \
-                 difference; set {key} to the server's time zone"
-            );
+        if now.session.is_none() || now.session == time::to_local(now.utc, zone) {
+            return Ok(None);
         }
-        Ok(())
+        task.count_event("time_zone_mismatches", 1);
+        let problem = format!(
+            "the MySQL session is not in the time zone of {key}, so TIMESTAMP values are shifted by the \
+             difference; set {key} to the server's time zone"
+        );
+        tracing::warn!(connector, session_zone = self.session_zone(), "{problem}");
+        let is_set = |key: &str| task.properties().get(key).is_some();
+        let is_chosen = is_set(key) || is_set("database.time_zone");
+        Ok((!is_chosen).then(|| format!("{problem}, or to UTC to keep the values as they are")))
+    }
+
+    /// Keeps a locked table from delaying the others. PostgreSQL needs a second to find a deadlock or cancel a vacuum.
+    pub(crate) async fn shorten_lock_waits(&mut self) -> SqlResult<()> {
+        let sql = match self {
+            Self::Postgres(_) => "SET lock_timeout = '1200ms'",
+            Self::MySql(_) => "SET innodb_lock_wait_timeout = 1, lock_wait_timeout = 1",
+        };
+        self.run(sql).await
+    }
+
+    /// Whether the server is read-only, so that it may lag behind another.
+    pub(crate) async fn is_replica(&mut self) -> SqlResult<bool> {
+        let sql = match self {
+            Self::Postgres(_) => "SELECT pg_is_in_recovery()::int::text",
+            Self::MySql(_) => "SELECT concat(@@read_only), concat(@@innodb_read_only)",
+        };
+        let flags = self.query(sql, &[]).await?.concat();
+        Ok(flags.iter().any(|flag| !matches!(flag.as_str(), "0" | "OFF")))
     }
 
     pub(crate) async fn server_types(&mut self) -> SqlResult<ServerTypes> {

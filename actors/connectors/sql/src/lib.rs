@@ -15,7 +15,9 @@ mod url;
 use odeon_connect::Plugin;
 
 #[doc(hidden)]
-pub use url::fuzz_url;
+pub use sink::direct;
+#[doc(hidden)]
+pub use url::{capture, fuzz_url};
 
 /// The plugins of this crate, to add to a worker.
 pub fn plugins() -> Vec<Plugin> {

@@ -2,28 +2,31 @@
 //!
 //! A record becomes a [`row::Row`], then a [`change::Change`] for the columns of its table. If the table lacks a column
 //! or a value does not [`fit`], [`ddl`] decides what [`alter`] changes first. [`plan`] groups changes into statements,
-//! and [`apply`] runs them in the transactions of [`writer`]. Only those two, `alter`, `tables`, `offsets` and `check`
-//! do I/O.
+//! and [`apply`] runs them in the transactions of [`writer`]. Only those two, `alter`, `tables`, `offsets`,
+//! `offset_keys`, `origins` and `check` do I/O.
 
 mod alter;
 mod apply;
 mod change;
 mod check;
 mod config;
+mod conflicts;
 mod ddl;
+pub mod direct;
 mod encode;
 mod fit;
 mod key_lengths;
 mod kind;
 mod naming;
+mod offset_keys;
 mod offsets;
+mod origins;
 mod plan;
 mod row;
 mod statements;
 mod tables;
 #[cfg(test)]
 mod tests;
-mod unavailable;
 mod units;
 mod writer;
 
@@ -31,7 +34,7 @@ use std::marker::PhantomData;
 
 use odeon_connect::{Access, ConfigError, ConnectError, Offsets, Result, Sink, SinkRecord};
 use odeon_connect::{TaskContext, TopicPartition};
-use odeon_connect_cdc::reject_unsupported;
+use odeon_connect_cdc::{reject_unsupported, unavailable};
 
 use crate::database::Database;
 pub(crate) use config::{ConfluentConfig, DebeziumConfig};
@@ -82,17 +85,15 @@ impl<C: SinkConfig> Sink for SqlSink<C> {
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
-        self.writer.put(records).await
+        Box::pin(self.writer.put(records)).await
     }
 
     async fn flush(&mut self, offsets: Offsets) -> Result<Offsets> {
-        if let Some(table) = &mut self.writer.offsets {
-            table.flushed(&offsets);
-        }
-        Ok(offsets)
+        Box::pin(self.writer.flush(offsets)).await
     }
 
     async fn assigned(&mut self, partitions: &[TopicPartition]) -> Result<Offsets> {
+        self.writer.assigned(partitions).await?;
         // Their last task may have added columns.
         self.writer.tables = Default::default();
         match &mut self.writer.offsets {
@@ -102,6 +103,7 @@ impl<C: SinkConfig> Sink for SqlSink<C> {
     }
 
     async fn revoked(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.writer.revoked(partitions);
         if let Some(table) = &mut self.writer.offsets {
             table.release(&mut self.writer.database, partitions).await;
         }

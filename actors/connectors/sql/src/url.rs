@@ -1,5 +1,6 @@
 //! JDBC URLs. No error quotes a URL or the value of a parameter, which may be a password.
 
+pub mod capture;
 mod parameters;
 #[cfg(test)]
 mod tests;

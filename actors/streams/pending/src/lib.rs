@@ -25,6 +25,20 @@ pub const STATES: [&str; 6] = ["held", "waiting", "interrupted", "failing", "run
 /// How much of an argument or a command is listed.
 const SHOWN_BYTES: usize = 200;
 
+/// Precedes the reply handle after the argument or the result of a `reply_after` call. JSON never contains it, so a
+/// host of 0.1.3, which would not reply, cannot decode either and leaves them to a newer host.
+pub const BEFORE_HANDLE: u8 = 0x1e;
+
+/// Returns the JSON of an argument or a command, and the rest from [`BEFORE_HANDLE`] on.
+pub fn split_handle(value: &[u8]) -> (&[u8], &[u8]) {
+    value.split_at(value.iter().position(|byte| *byte == BEFORE_HANDLE).unwrap_or(value.len()))
+}
+
+/// An argument or a command as text, without what hosts append to it.
+pub fn content(value: &[u8]) -> String {
+    String::from_utf8_lossy(split_handle(value).0.trim_ascii_end()).into_owned()
+}
+
 /// The names of the types of durable actors whose topics the client may describe.
 pub async fn actor_types(client: &Client) -> Result<Vec<String>, ClientError> {
     let topics = Box::pin(client.admin().cluster()).await?.topics();
@@ -89,13 +103,18 @@ impl Item {
             let held: HeldRow<'_> = rows::decode(row)?;
             let actor = Bytes::copy_from_slice(rows::split_key(key)?.0);
             let progress = CallProgress { waits: Some(held.reason), ..CallProgress::default() };
-            (actor, None, String::from_utf8_lossy(held.command).into_owned(), progress)
+            (actor, None, content(held.command), progress)
         } else {
             let call: CallRow<'_> = rows::decode(row)?;
             let name = str::from_utf8(rows::split_key(key)?.0)?;
             let about = (name.to_owned(), call.idempotency_key, call.requested_at);
             let actor = Bytes::copy_from_slice(call.actor);
-            (actor, Some(about), call.argument.to_owned(), CallProgress::initial(key, row)?)
+            (
+                actor,
+                Some(about),
+                content(call.argument.as_bytes()),
+                CallProgress::initial(key, row)?,
+            )
         };
         let content = match content.floor_char_boundary(SHOWN_BYTES) {
             end if end < content.len() => format!("{}…", &content[..end]),

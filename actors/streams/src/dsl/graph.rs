@@ -174,9 +174,11 @@ impl Graph {
     ) -> StoreId {
         let configs = match retention_ms {
             None => vec![("cleanup.policy", "compact".to_owned())],
+            // An instance removes this retention if it has the right to purge the topic.
             Some(retention) => vec![
                 ("cleanup.policy", "compact,delete".to_owned()),
                 ("retention.ms", (retention + millis(DAY)).to_string()),
+                ("retention.bytes", "-1".to_owned()),
             ],
         };
         let taken =

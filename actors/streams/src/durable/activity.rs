@@ -44,6 +44,9 @@ pub enum ProblemKind {
     Rejected,
     /// One of its calls has failed an attempt, was interrupted repeatedly, or waits for another release.
     Call,
+    /// Its task has stopped with [`Error::Torn`](crate::Error::Torn). Streams reports the keys of its stores this way
+    /// too. The key is empty if none is known.
+    Torn,
 }
 
 impl ProblemKind {
@@ -53,6 +56,7 @@ impl ProblemKind {
             Self::Waiting => "waiting",
             Self::Rejected => "rejected",
             Self::Call => "call",
+            Self::Torn => "torn",
         }
     }
 }
@@ -136,7 +140,7 @@ pub(crate) struct Activity {
     pub(super) tick: Option<i64>,
     /// The reason, and the time until which it is shown.
     problems: BTreeMap<(ProblemKind, Bytes), (String, i64)>,
-    pub(super) warnings: [WarningLimit; 3],
+    pub(super) warnings: [WarningLimit; 4],
 }
 
 impl Activity {
@@ -222,6 +226,7 @@ impl Actors {
             }
             ProblemKind::Rejected => "a durable actor's command failed, and became a dead letter",
             ProblemKind::Call => "a durable actor's call has not succeeded",
+            ProblemKind::Torn => "a durable actor's state may be torn",
         };
         let application = &task.description.application;
         tracing::warn!(application, task = %task.id, key = key_text(key), ?reason, total, "{event}");

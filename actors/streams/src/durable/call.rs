@@ -13,12 +13,13 @@ use odeon_client::{Reject, RetryHint};
 use odeon_kernel::Backoff;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::sync::OnceCell;
+use tokio::sync::{Notify, OnceCell};
 
 use super::json_fields::ArgumentType;
+use super::unknown_defaults::from_json;
 use super::wire::{self, MAX_NAME_BYTES};
 use crate::{
-    BoxError, Client, DAY, Durable, DurableActor, HOUR, Key, MINUTE, RecordHeader, SECOND,
+    AskError, BoxError, Client, DAY, Durable, DurableActor, HOUR, Key, MINUTE, RecordHeader, SECOND,
 };
 
 /// Why a [`Call`] has no result.
@@ -57,12 +58,25 @@ impl Error for CallError {
 #[error("timed out after {0:?}")]
 pub(crate) struct TimedOut(pub(crate) Duration);
 
+/// What the runtime reports in place of an attempt's result.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Notice {
+    /// The attempt continues without a slot.
+    #[error("the asked actor replies later")]
+    Parked,
+    #[error("the deadline passed before the attempt could start")]
+    Overdue,
+}
+
 /// How many of an error's sources are read.
 const MAX_SOURCES: usize = 64;
 
 /// The call's final result, if an attempt's error must not be retried.
 pub(super) fn rejection(error: &(dyn Error + 'static)) -> Option<CallError> {
     let chain = || std::iter::successors(Some(error), |one| Error::source(*one)).take(MAX_SOURCES);
+    if let Some(error @ AskError::Unfinished(_)) = error.downcast_ref::<AskError>() {
+        return Some(CallError::OutcomeUnknown(wire::brief(error)));
+    }
     let is_final = RetryHint::of(error) == Some(RetryHint::Never);
     is_final.then(|| match chain().find_map(|one| one.downcast_ref()) {
         Some(CallError::Rejected(reason)) => CallError::Rejected(wire::brief(reason)),
@@ -166,7 +180,8 @@ impl<A: DurableActor, In, Out> Call<A, In, Out> {
         self
     }
 
-    /// Sets how many attempts a host makes at the same time. Default: 64.
+    /// Sets how many attempts a host makes at the same time, without the asks that wait for a later reply.
+    /// Default: 64.
     pub const fn concurrency(mut self, concurrency: usize) -> Self {
         self.policy.concurrency = concurrency;
         self
@@ -200,9 +215,12 @@ impl<A: DurableActor, In, Out> Call<A, In, Out> {
 
 /// The `Out` of a call.
 pub(crate) type Output = Box<dyn Any + Send>;
-/// Makes an attempt, given the argument as JSON.
-pub(crate) type Run =
-    Box<dyn Fn(&str, Attempt) -> BoxFuture<'static, Result<Output, BoxError>> + Send + Sync>;
+/// Makes an attempt, given the argument as JSON. An ask notifies when it only waits for a later reply.
+pub(crate) type Run = Box<
+    dyn Fn(&str, Attempt, Arc<Notify>) -> BoxFuture<'static, Result<Output, BoxError>>
+        + Send
+        + Sync,
+>;
 type Done = Box<dyn Fn(&str, Result<Output, CallError>) -> Result<Vec<u8>, BoxError> + Send + Sync>;
 
 /// A [`Call`] and its implementation, without their types.
@@ -213,6 +231,8 @@ pub(crate) struct Service {
     types: TypeId,
     pub(crate) open: Box<dyn Fn(&Client) -> Run + Send + Sync>,
     pub(super) argument: ArgumentType,
+    /// Returns an `In`.
+    pub(super) decode: fn(&[u8]) -> Option<Output>,
     /// Returns the command for a result, as JSON.
     pub(super) done: Done,
 }
@@ -269,7 +289,10 @@ impl<A: DurableActor> Durable<A> {
         Out: Send + 'static,
         F: Future<Output = Result<Out, BoxError>> + Send + 'static,
     {
-        self.add_service(call, call.policy, move |_| run.clone())
+        self.add_service(call, call.policy, move |_| {
+            let run = run.clone();
+            move |argument: In, attempt: Attempt, _: Arc<Notify>| run(argument, attempt)
+        })
     }
 
     /// Declares a call that asks an actor, of this or another type. Its argument is that actor's key and command.
@@ -288,10 +311,10 @@ impl<A: DurableActor> Durable<A> {
         policy.deadline = policy.deadline.min(actors.id_retention / 2);
         self.add_service(call, policy, move |client| {
             let shared = Arc::new((actors.clone(), client.clone(), OnceCell::new()));
-            move |(key, command), attempt| async move {
+            move |(key, command), attempt, waits| async move {
                 let (actors, client, caller) = &*shared;
                 let caller = caller.get_or_try_init(|| actors.connect(client)).await?;
-                caller.attempt(key, command, attempt).await
+                caller.attempt(key, command, attempt, waits).await
             }
         })
     }
@@ -306,20 +329,21 @@ impl<A: DurableActor> Durable<A> {
         In: DeserializeOwned + Send + 'static,
         Out: Send + 'static,
         F: Future<Output = Result<Out, BoxError>> + Send + 'static,
-        R: FnOnce(In, Attempt) -> F + Clone + Send + Sync + 'static,
+        R: FnOnce(In, Attempt, Arc<Notify>) -> F + Clone + Send + Sync + 'static,
     {
         let open = move |client: &Client| -> Run {
             let run = open(client);
-            Box::new(move |argument, attempt| {
-                let (run, argument) = (run.clone(), serde_json::from_str::<In>(argument));
-                async move { Ok(Box::new(run(argument?, attempt).await?) as Output) }.boxed()
+            Box::new(move |argument, attempt, waits| {
+                let (run, argument) =
+                    (run.clone(), from_json::<In>(argument.as_bytes()).map(|read| read.0));
+                async move { Ok(Box::new(run(argument?, attempt, waits).await?) as Output) }.boxed()
             })
         };
         let command_for = call.done;
         let done = move |argument: &str, result: Result<Output, CallError>| {
             let result =
                 result.map(|output| *output.downcast().expect("a service returns its own type"));
-            wire::encode_command(&command_for(serde_json::from_str(argument)?, result))
+            wire::encode_command(&command_for(from_json(argument.as_bytes())?.0, result))
         };
         self.services.push(Arc::new(Service {
             name: call.name,
@@ -327,6 +351,7 @@ impl<A: DurableActor> Durable<A> {
             types: TypeId::of::<(In, Out)>(),
             open: Box::new(open),
             argument: ArgumentType::of::<In>(),
+            decode: |json| Some(Box::new(serde_json::from_slice::<In>(json).ok()?) as Output),
             done: Box::new(done),
         }));
         self

@@ -73,6 +73,8 @@ pub(super) struct CallQueue {
     /// With the sizes of their arguments.
     running: BTreeMap<CallId, usize>,
     running_bytes: usize,
+    /// The attempts that continue without a slot.
+    parked: BTreeSet<CallId>,
     actors: BTreeMap<ActorId, Actor>,
     positions: BTreeSet<(QueuePosition, ActorId)>,
     tickets: u64,
@@ -144,10 +146,17 @@ impl CallQueue {
         self.update(call.0, |actor| actor.running += 1);
     }
 
-    /// Frees the slot of a call. Returns whether it had one.
+    /// Frees the slot of an attempt that continues.
+    pub(super) fn park(&mut self, call: CallId) {
+        if self.finish(call, false) {
+            self.parked.insert(call);
+        }
+    }
+
+    /// Ends the attempt of a call. Returns whether it had one.
     pub(super) fn finish(&mut self, call: CallId, has_timed_out: bool) -> bool {
         let Some(bytes) = self.running.remove(&call) else {
-            return false;
+            return self.parked.remove(&call);
         };
         self.running_bytes -= bytes;
         self.update(call.0, |actor| {
@@ -158,14 +167,15 @@ impl CallQueue {
     }
 
     pub(super) fn running(&self) -> Vec<CallId> {
-        self.running.keys().copied().collect()
+        self.running.keys().chain(&self.parked).copied().collect()
     }
 
     /// The running and the waiting calls of an actor.
     pub(super) fn calls_of(&self, actor: ActorId) -> Vec<RowId> {
         let running = self.running.range((actor, FIRST)..=(actor, LAST));
         let waiting = self.waiting_of(actor).map(|(_, row)| row);
-        running.map(|(call, _)| call.1).chain(waiting).collect()
+        let parked = self.parked.range((actor, FIRST)..=(actor, LAST)).map(|call| call.1);
+        running.map(|(call, _)| call.1).chain(parked).chain(waiting).collect()
     }
 
     fn waiting_of(&self, actor: ActorId) -> impl Iterator<Item = (i64, RowId)> {
@@ -210,6 +220,21 @@ mod tests {
 
     fn start_all(queue: &mut CallQueue, now: i64) -> Vec<CallId> {
         std::iter::from_fn(|| queue.pop(now, 0).inspect(|call| queue.start(*call, 0))).collect()
+    }
+
+    #[test]
+    fn a_parked_attempt_frees_its_slot_and_can_still_be_found_and_ended_once() {
+        let (mut queue, calls) =
+            (CallQueue::new(1, Default::default()), [0, 1].map(|row| (ActorId(1), (0, row))));
+        calls.iter().for_each(|call| queue.push(*call, 0));
+        for call in calls {
+            assert_eq!(start_all(&mut queue, 0), [call]);
+            queue.park(call);
+        }
+        assert_eq!(queue.calls_of(ActorId(1)), [(0, 0), (0, 1)]);
+        assert!(queue.finish(calls[0], false));
+        queue.park(calls[0]);
+        assert_eq!(queue.running(), [calls[1]]);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,15 +16,39 @@ use odeon_client::{
     ClientError, Consumer, ConsumerConfig, ErrorCode, Isolation, OffsetReset, OffsetSpec, Producer,
     ProducerConfig, Record, Start, TopicPartition,
 };
-use odeon_kernel::{Ambient, SharedClock, TaskGuard, clock, locks};
-use tokio::sync::oneshot;
+use odeon_kernel::{Ambient, Backoff, SharedClock, TaskGuard, clock, locks};
+use tokio::sync::{Notify, oneshot};
 
 use super::call::{Attempt, CallError};
+use super::defaults::to_json;
 use super::json_fields::decode_whole;
-use super::wire::{HOLD, Outcome, REPLY_TO, REQUEST_ID, RETRIABLE, STRICT, decode_reply};
+use super::wire::{
+    self, HOLD, NOTIFY, Outcome, REPLY_TO, REQUEST_ID, RETRIABLE, STRICT, WAITING, decode_reply,
+};
 use crate::engine::output::key_hash;
 use crate::runtime::recorded_partitions;
 use crate::{BoxError, Client, Durable, DurableActor, Error, Key, RecordHeader, SECOND};
+
+/// The delays before a command is repeated for a host of another release.
+const REPEATS: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+
+/// The id of a request: a `&str`, a `String`, or anything else that dereferences to text.
+pub trait RequestId {
+    /// The text of the id.
+    fn as_request_id(&self) -> &str;
+}
+
+impl RequestId for str {
+    fn as_request_id(&self) -> &str {
+        self
+    }
+}
+
+impl<T: Deref<Target: RequestId>> RequestId for T {
+    fn as_request_id(&self) -> &str {
+        <T::Target as RequestId>::as_request_id(self)
+    }
+}
 
 /// Why a call of a durable actor returned no reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -44,6 +69,10 @@ pub enum AskError {
     /// The command may have taken effect, or may do so later. Only [`Caller::ask_with_id`] can be repeated safely.
     #[error("the outcome of the command is unknown: {0}")]
     OutcomeUnknown(String),
+    /// The command took effect and used [`reply_after`](crate::Effects::reply_after), but the call or its result became
+    /// a dead letter, as when the handler returns an error for the result.
+    #[error("the command took effect, but the result of its call was not handled: {0}")]
+    Unfinished(String),
 }
 
 fn not_sent(error: impl fmt::Display) -> AskError {
@@ -57,8 +86,14 @@ fn unknown(error: impl fmt::Display) -> AskError {
 /// The value and the headers of a reply.
 type Reply = (Bytes, Vec<RecordHeader>);
 
+struct Waiter {
+    reply: oneshot::Sender<Result<Reply, AskError>>,
+    /// Notified if the actor replies later.
+    waits: Option<Arc<Notify>>,
+}
+
 /// The calls that wait for a reply, by its key.
-type Pending = Mutex<BTreeMap<Bytes, oneshot::Sender<Result<Reply, AskError>>>>;
+type Pending = Mutex<BTreeMap<Bytes, Waiter>>;
 
 /// Removes a pending call when its future is dropped.
 struct PendingCall<'a>(&'a Pending, Bytes);
@@ -123,7 +158,8 @@ impl<A: DurableActor> Caller<A> {
     }
 
     /// Sends a command, and returns its reply once its effects are committed. Dropping the future does not withdraw
-    /// the command.
+    /// the command. While the actor waits for another release, the command is repeated until shortly before the
+    /// timeout.
     ///
     /// # Errors
     /// Each [`AskError`] states whether the command took effect.
@@ -146,7 +182,8 @@ impl<A: DurableActor> Caller<A> {
         command: A::Command,
     ) -> Result<(A::Reply, Vec<RecordHeader>), AskError> {
         let record = self.record(key.into(), command)?.header(STRICT, "");
-        let (reply, headers) = self.in_time(self.connection.call(record)).await?;
+        let (reply, headers) =
+            self.in_time(self.connection.call_until_handled(record, self.timeout)).await?;
         Ok((decode_reply(&reply)?, headers))
     }
 
@@ -157,11 +194,12 @@ impl<A: DurableActor> Caller<A> {
     /// As `ask`. After [`AskError::OutcomeUnknown`], call it again with the same id.
     pub async fn ask_with_id(
         &self,
-        id: &str,
+        id: impl RequestId,
         key: impl Into<A::Key>,
         command: A::Command,
     ) -> Result<A::Reply, AskError> {
-        self.with_header(REQUEST_ID, id.to_owned()).ask(key, command).await
+        let caller = self.with_header(REQUEST_ID, id.as_request_id().to_owned());
+        caller.ask(key, command).await
     }
 
     /// Makes one attempt of another actor's call. Only an outcome that a retry cannot change is a [`CallError`].
@@ -170,13 +208,15 @@ impl<A: DurableActor> Caller<A> {
         key: A::Key,
         command: A::Command,
         attempt: Attempt,
+        waits: Arc<Notify>,
     ) -> Result<A::Reply, BoxError> {
         let caller = Self { headers: attempt.headers, ..self.clone() };
         let record = caller
             .record(key, command)?
             .header(HOLD, "")
+            .header(NOTIFY, "")
             .header(REQUEST_ID, attempt.idempotency_key);
-        let (reply, headers) = self.connection.call(record).await?;
+        let (reply, headers) = self.connection.call(record, Some(waits)).await?;
         decode_whole::<Outcome<A::Reply>>(&reply)
             .map_err(|error| AskError::InvalidReply(error.to_string()))?;
         let is_final = headers.iter().all(|header| header.key != RETRIABLE);
@@ -206,7 +246,7 @@ impl<A: DurableActor> Caller<A> {
         let mut record =
             Record::to(Arc::clone(&self.connection.commands)).partition(partition.cast_signed());
         record.headers.clone_from(&self.headers);
-        Ok(record.key(key).value(serde_json::to_vec(&command).map_err(not_sent)?))
+        Ok(record.key(key).value(to_json(&command).map_err(not_sent)?))
     }
 
     async fn in_time<T>(
@@ -216,7 +256,8 @@ impl<A: DurableActor> Caller<A> {
         let outcome = clock::timeout(&*self.connection.clock, self.timeout, call).await;
         outcome.map_err(|_| {
             unknown(format!(
-                "timed out after {:?}; check that the cluster and a host are running, or raise `with_timeout`",
+                "timed out after {:?}; check that the cluster and a host are running, look for pending calls and \
+                 held commands with `odeon actor list`, or raise `with_timeout`",
                 self.timeout
             ))
         })?
@@ -300,11 +341,35 @@ impl Connection {
         delivery.wait().await.map(drop).map_err(unknown)
     }
 
-    async fn call(&self, record: Record) -> Result<Reply, AskError> {
+    /// Repeats a command that has had no effect and that another release may handle.
+    async fn call_until_handled(
+        &self,
+        mut record: Record,
+        timeout: Duration,
+    ) -> Result<Reply, AskError> {
+        // A command that is in flight at the timeout would turn a certain failure into an unknown outcome.
+        let period = timeout - (timeout / 4).min(5 * SECOND);
+        let (end, mut failures) = (self.clock.monotonic().saturating_add(period), 0_u32);
+        loop {
+            let (value, headers) = self.call(record.clone(), None).await?;
+            failures = failures.saturating_add(1);
+            let delay = REPEATS.delay(failures);
+            if !wire::has(&headers, RETRIABLE) || self.clock.monotonic() + delay >= end {
+                return Ok((value, headers));
+            }
+            if failures == 1 {
+                // Otherwise a host of 0.1.3 would write a dead letter each time.
+                record = record.header(HOLD, "");
+            }
+            self.clock.sleep(delay).await;
+        }
+    }
+
+    async fn call(&self, record: Record, waits: Option<Arc<Notify>>) -> Result<Reply, AskError> {
         let number = self.calls.fetch_add(1, Ordering::Relaxed);
         let (token, (sender, reply)) =
             (Bytes::from(format!("{}-{number}", self.address)), oneshot::channel());
-        locks::lock(&self.pending).insert(token.clone(), sender);
+        locks::lock(&self.pending).insert(token.clone(), Waiter { reply: sender, waits });
         let _pending = PendingCall(&self.pending, token.clone());
         tokio::select! {
             biased;
@@ -319,17 +384,23 @@ async fn read_replies(mut consumer: Consumer, pending: Arc<Pending>, clock: Shar
         match Box::pin(consumer.poll(30 * SECOND)).await {
             Ok(records) => {
                 for record in records {
-                    if let Some((key, value)) = record.key.zip(record.value)
-                        && let Some(call) = locks::lock(&pending).remove(&key)
-                    {
-                        drop(call.send(Ok((value, record.headers))));
+                    let Some((key, value)) = record.key.zip(record.value) else {
+                        continue;
+                    };
+                    let mut calls = locks::lock(&pending);
+                    if value == WAITING {
+                        if let Some(Waiter { waits: Some(waits), .. }) = calls.get(&key) {
+                            waits.notify_one();
+                        }
+                    } else if let Some(call) = calls.remove(&key) {
+                        drop(call.reply.send(Ok((value, record.headers))));
                     }
                 }
             }
             Err(error) => {
                 let calls = std::mem::take(&mut *locks::lock(&pending));
                 for call in calls.into_values() {
-                    drop(call.send(Err(unknown(format!("failed to read replies: {error}")))));
+                    drop(call.reply.send(Err(unknown(format!("failed to read replies: {error}")))));
                 }
                 clock.sleep(SECOND).await;
             }

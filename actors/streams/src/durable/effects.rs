@@ -10,10 +10,11 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::call::{Call, Service};
+use super::defaults::to_json_with;
 use super::identity::{EffectIds, with_id};
 use super::operator::{Actors, Command};
 use super::pending_calls::{Argument, Cancellation};
-use super::replies::{Replies, ReplyHandle};
+use super::replies::{Replies, RepliesAfter, ReplyHandle};
 use super::rows::{self, CallRow, StoredHeaders};
 use super::timed_rows::row_key;
 use super::wire::{self, MAX_ERROR_BYTES, MAX_KEY_BYTES, MAX_NAME_BYTES, Outcome, check_length};
@@ -22,7 +23,7 @@ use crate::engine::task::TaskState;
 use crate::key::encoded;
 use crate::state::codec::KeyBytes;
 use crate::time::millis;
-use crate::{DurableActor, Key, RecordHeader, Topic, TopicKind};
+use crate::{BoxError, DurableActor, Key, RecordHeader, Topic, TopicKind};
 
 /// The most memory for the records, timers and calls of one command.
 const MAX_BYTES: usize = 16 << 20;
@@ -63,6 +64,7 @@ pub struct Effects<'a, A: DurableActor> {
     changes: Changes,
     ids: EffectIds,
     bytes: usize,
+    has_reply_after: bool,
     fault: Option<Fault>,
 }
 
@@ -87,11 +89,23 @@ impl<'a, A: DurableActor> Effects<'a, A> {
             changes: Changes::default(),
             ids: EffectIds::default(),
             bytes: 0,
+            has_reply_after: false,
             fault: None,
         }
     }
 
-    pub(super) fn finish(self) -> Flow<Changes> {
+    /// Takes the handler's reply if it belongs to the caller of an earlier command.
+    pub(super) fn finish(
+        mut self,
+        inherited: Option<ReplyHandle>,
+        returned: &mut Option<A::Reply>,
+    ) -> Flow<Changes> {
+        if let Some(handle) = inherited
+            && self.changes.replies.deferred.is_none()
+            && let Some(reply) = returned.take()
+        {
+            self.reply(&handle, reply);
+        }
         self.fault.map_or(Ok(self.changes), Err)
     }
 
@@ -158,14 +172,50 @@ impl<'a, A: DurableActor> Effects<'a, A> {
         call: &Call<A, In, Out>,
         argument: In,
     ) {
+        self.request(call, argument, &ReplyHandle::default());
+    }
+
+    /// Requests a call, and passes the command's caller on to the command with its result. What the handler returns
+    /// there is the reply, unless it uses `reply_after` or [`reply_later`](Self::reply_later) again.
+    /// A second `reply_after` in one command fails that command.
+    ///
+    /// # Errors
+    /// Always, because there is no reply yet. Return the result unchanged: the host takes this error as a success.
+    pub fn reply_after<In: Serialize + 'static, Out: 'static>(
+        &mut self,
+        call: &Call<A, In, Out>,
+        argument: In,
+    ) -> Result<A::Reply, BoxError> {
+        if std::mem::replace(&mut self.has_reply_after, true) {
+            self.add(|_| {
+                Err(failed(
+                    "a command can use `reply_after` only once; use `call` for its other calls",
+                ))
+            });
+        }
+        let caller = self.reply_later();
+        self.request(call, argument, &caller);
+        Err(RepliesAfter.into())
+    }
+
+    fn request<In: Serialize + 'static, Out: 'static>(
+        &mut self,
+        call: &Call<A, In, Out>,
+        argument: In,
+        caller: &ReplyHandle,
+    ) {
         self.add(|this| {
             let service =
                 Service::find::<In, Out>(&this.actors.services, call.name).map_err(failed)?;
-            let argument = serde_json::to_string(&argument).map_err(failed)?;
-            let unread = this.actors.services[service].argument.unread(&argument);
+            let decode = this.actors.services[service].decode;
+            let json = to_json_with(&argument, |json| Some(*decode(json)?.downcast::<In>().ok()?));
+            let mut argument = String::from_utf8(json.map_err(failed)?).map_err(failed)?;
+            // Without the marks, as a host of 0.1.3 reads it.
+            let unread = this.actors.services[service].argument.unread(argument.trim_end());
             let unread = unread.map_err(|error| {
                 failed(format!("the argument of call {} cannot be read back: {error}", call.name))
             })?;
+            caller.append_to(&mut argument)?;
             let row = CallRow {
                 actor: KeyBytes(this.command.key.clone()),
                 argument,

@@ -109,8 +109,10 @@ impl Actors {
         self.remove_held(&key, &command, task);
         task.actors.retry_from = Some(vec![HELD]);
         task.backlog = true;
-        let skipped = |_: &mut Task<'_>| {
-            Err(failed(Unhandled("an operator skipped the held command".to_owned())))
+        let skipped = |task: &mut Task<'_>| -> Flow {
+            let error = Unhandled("an operator skipped the held command".to_owned());
+            self.abandon_reply(&command.key, &command.value, &error, task)?;
+            Err(failed(error))
         };
         self.on_behalf_of(command.raw(task.now), command.headers, task, skipped)
     }

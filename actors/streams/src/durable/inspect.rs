@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use odeon_client::state_reader::ends;
-use odeon_client::{Record, TopicPartition};
-use odeon_streams_pending::reader;
+use odeon_client::{ErrorCode, Record, TopicPartition};
 use odeon_streams_pending::rows::CallProgress;
 pub use odeon_streams_pending::{Action, Item, Listing, Query, STATES, actor_types};
+use odeon_streams_pending::{content, reader};
 use serde_json::{Value, json};
 
 use super::OldState;
@@ -39,7 +39,12 @@ impl<'a> Actor<'a> {
         key: Bytes,
         partition: Option<i32>,
     ) -> Result<Self, BoxError> {
-        let changelog = client.topic(&format!("{name}-state-changelog"), false).await?;
+        let changelog = match client.topic(&format!("{name}-state-changelog"), false).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                return Err("no actors have this name; `odeon actor list` shows the names".into());
+            }
+            result => result?,
+        };
         let recorded =
             Box::pin(recorded_partitions(client, name, &format!("{name}-commands"))).await?;
         let count = recorded.unwrap_or(changelog.partitions.len() as u32).max(1);
@@ -120,7 +125,7 @@ pub(crate) fn describe(key: &[u8], row: &[u8], progress: Option<&[u8]>) -> Resul
     Ok(match key[0] {
         HELD => {
             let held: HeldRow = rows::decode(row)?;
-            json!({"number": u64::decode(rest.0)?, "command": text(&held.command.0), "reason": held.reason})
+            json!({"number": u64::decode(rest.0)?, "command": content(&held.command.0), "reason": held.reason})
         }
         CALLS => {
             let call: CallRow = rows::decode(row)?;
@@ -128,7 +133,7 @@ pub(crate) fn describe(key: &[u8], row: &[u8], progress: Option<&[u8]>) -> Resul
             let progress = progress.map_or(Ok(initial), rows::decode)?;
             json!({
                 "name": text(owner),
-                "argument": call.argument,
+                "argument": content(call.argument.as_bytes()),
                 "idempotency_key": call.idempotency_key,
                 "state": progress.state(),
                 "due": progress.due,
@@ -141,7 +146,7 @@ pub(crate) fn describe(key: &[u8], row: &[u8], progress: Option<&[u8]>) -> Resul
         _ => {
             let (due, command) =
                 row.split_at_checked(size_of::<i64>()).ok_or("a timer has no time")?;
-            json!({"name": text(rest.0), "due": i64::decode(due)?, "command": text(command)})
+            json!({"name": text(rest.0), "due": i64::decode(due)?, "command": content(command)})
         }
     })
 }

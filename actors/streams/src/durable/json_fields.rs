@@ -1,6 +1,6 @@
-//! Finds the fields of a command or of a call's argument that this release would drop.
+//! Finds the fields of a command or of a call's argument that this release would drop, unless they are marked.
 //!
-//! A service's argument need not implement `Serialize`, and a [`Trace`] does not see into serde's buffers. So a field
+//! A service's argument need not implement `Serialize`, and a [`trace`] does not see into serde's buffers. So a field
 //! in doubt is *probed*: it is unread if the JSON decodes the same with values in its place that no type accepts.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::json_trace::{Trace, field_path, trace};
+use super::json_trace::{field_path, trace};
+use super::unknown_defaults::from_json;
 use super::unknown_fields::has_same_bytes;
 use crate::BoxError;
 
@@ -56,6 +57,8 @@ impl Finding {
 struct Probes<'a> {
     json: &'a [u8],
     decode: Decode<'a>,
+    /// The addresses of the values that this release may drop.
+    defaults: BTreeSet<usize>,
     /// What `decode` returns for `json`.
     length: usize,
     decoded_bytes: usize,
@@ -118,7 +121,8 @@ impl Probes<'_> {
                 self.visit(item.get(), &kept[index], (path, tags), depth + 1)?;
             }
         } else if depth < MAX_DEPTH && value.starts_with('{') {
-            let fields: BTreeMap<String, &RawValue> = serde_json::from_str(value)?;
+            let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(value)?;
+            fields.retain(|_, field| !self.defaults.contains(&field.get().as_ptr().addr()));
             let in_doubt =
                 Vec::from_iter(fields.keys().filter(|name| kept.get(name).is_none()).cloned());
             let own_tags =
@@ -145,6 +149,7 @@ fn find(json: &[u8], kept: &Value, decode: Decode<'_>) -> Result<BTreeSet<Findin
     let mut probes = Probes {
         json,
         decode,
+        defaults: super::marks::in_json(json),
         length: decode(json)?,
         decoded_bytes: 0,
         shapes: BTreeSet::new(),
@@ -157,7 +162,7 @@ fn find(json: &[u8], kept: &Value, decode: Decode<'_>) -> Result<BTreeSet<Findin
 
 /// Fails if `json` has a field that this release drops. `kept` is the result of decoding and encoding it.
 pub(super) fn check_kept(json: &[u8], kept: &[u8], decode: Decode<'_>) -> Result<(), BoxError> {
-    if has_same_bytes(json, kept) {
+    if has_same_bytes(json.trim_ascii_end(), kept) {
         return Ok(());
     }
     let kept = serde_json::from_slice(kept).unwrap_or(Value::Null);
@@ -169,8 +174,8 @@ pub(crate) fn decode_whole<C: Serialize + DeserializeOwned>(json: &[u8]) -> Resu
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
     // If a command does not encode, all its fields are in doubt.
     let encode = |command: &C| serde_json::to_vec(command).unwrap_or_default();
-    let command = serde_json::from_slice(json)?;
-    check_kept(json, &encode(&command), &|json| Ok(encode(&serde_json::from_slice(json)?).len()))?;
+    let (command, json) = from_json(json)?;
+    check_kept(&json, &encode(&command), &|json| Ok(encode(&serde_json::from_slice(json)?).len()))?;
     Ok(command)
 }
 
@@ -179,30 +184,27 @@ pub(crate) fn decode_whole<C: Serialize + DeserializeOwned>(json: &[u8]) -> Resu
 pub(crate) struct Unread(BTreeSet<u32>);
 
 /// The type of a call's argument.
-pub(crate) struct ArgumentType(fn(&[u8]) -> Result<Trace, BoxError>);
+pub(crate) struct ArgumentType(fn(&str) -> Result<BTreeSet<Finding>, BoxError>);
 
 impl ArgumentType {
     pub(crate) fn of<In: DeserializeOwned>() -> Self {
         Self(|json| {
-            serde_json::from_slice::<In>(json)?;
-            Ok(trace::<In>(&String::from_utf8_lossy(json)))
+            let (_, json) = from_json::<In>(json.as_bytes())?;
+            let whole = trace::<In>(str::from_utf8(&json)?);
+            let mut findings = BTreeSet::from_iter(whole.skipped.into_iter().map(Finding::Skipped));
+            if whole.is_incomplete {
+                findings.extend(find(&json, &Value::Null, &|json| {
+                    serde_json::from_slice::<In>(json)?;
+                    Ok(trace::<In>(&String::from_utf8_lossy(json)).hidden_errors)
+                })?);
+            }
+            Ok(findings)
         })
-    }
-
-    fn findings(&self, json: &str) -> Result<BTreeSet<Finding>, BoxError> {
-        let trace = self.0(json.as_bytes())?;
-        let mut findings = BTreeSet::from_iter(trace.skipped.into_iter().map(Finding::Skipped));
-        if trace.is_incomplete {
-            findings.extend(find(json.as_bytes(), &Value::Null, &|json| {
-                Ok(self.0(json)?.hidden_errors)
-            })?);
-        }
-        Ok(findings)
     }
 
     /// Reads back an argument that this release has encoded.
     pub(crate) fn unread(&self, json: &str) -> Result<Unread, BoxError> {
-        let findings = self.findings(json)?;
+        let findings = self.0(json)?;
         if findings.contains(&Finding::TooLarge) {
             return Err(Finding::TooLarge.into());
         }
@@ -216,7 +218,7 @@ impl ArgumentType {
             Some(Unread(checksums)) => !checksums.contains(&finding.checksum()),
             None => matches!(finding, Finding::Skipped(_)),
         };
-        let loss = self.findings(json)?.into_iter().find(is_loss);
+        let loss = self.0(json)?.into_iter().find(is_loss);
         loss.map_or(Ok(()), |finding| Err(finding.into()))
     }
 }

@@ -43,11 +43,14 @@ pub(super) struct Trace {
     pub(super) is_incomplete: bool,
     /// An untagged enum hides one for each variant that does not fit.
     pub(super) hidden_errors: usize,
+    /// The addresses of the values that it may ignore.
+    defaults: BTreeSet<usize>,
 }
 
 /// `serde_json` must have decoded `json` as a `T`, which limits the depth of the recursion.
 pub(super) fn trace<T: DeserializeOwned>(json: &str) -> Trace {
-    let (trace, errors) = (RefCell::default(), ERRORS.get());
+    let trace = Trace { defaults: super::marks::in_json(json.as_bytes()), ..Trace::default() };
+    let (trace, errors) = (RefCell::new(trace), ERRORS.get());
     let root = Node { json: json.trim(), path: String::new(), trace: &trace };
     let has_failed = T::deserialize(root).is_err();
     let mut trace = trace.into_inner();
@@ -164,7 +167,9 @@ impl<'de> Deserializer<'de> for Node<'de> {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.trace.borrow_mut().skipped.insert(self.path);
+        if !self.trace.borrow().defaults.contains(&self.json.as_ptr().addr()) {
+            self.trace.borrow_mut().skipped.insert(self.path);
+        }
         visitor.visit_unit()
     }
 

@@ -40,6 +40,7 @@ pub(super) struct Exchange<'a> {
     /// Whether it makes a record, a timer, a call, or a reply that another actor may get. Nothing shows from which
     /// parts of the state these were computed.
     pub(super) has_effects: bool,
+    pub(super) is_strict: bool,
 }
 
 /// How well a value can be distinguished from the others in its collection, without its unknown fields.
@@ -53,12 +54,12 @@ enum Identity {
 }
 
 /// A struct with an unknown field, or a variant that is read as `#[serde(other)]`.
-struct Carrier<'a> {
+pub(super) struct Carrier<'a> {
     stored: &'a Value,
-    known: &'a Value,
-    name: &'a Value,
+    pub(super) known: &'a Value,
+    pub(super) name: &'a Value,
     /// The stored value of the field, or the variant.
-    unknown: &'a Value,
+    pub(super) unknown: &'a Value,
     identity: Identity,
 }
 
@@ -118,6 +119,12 @@ fn find_carriers<'a>(
         }
         _ => {}
     }
+}
+
+pub(super) fn carriers<'a>(stored: &'a Value, known: &'a Value) -> Vec<Carrier<'a>> {
+    let mut found = Vec::new();
+    find_carriers(stored, known, Identity::Distinct, &mut found);
+    found
 }
 
 /// A copy of `value` with `probe` in place of its node `target`.
@@ -281,8 +288,7 @@ pub(super) fn check(
 ) -> Result<(), BoxError> {
     let [stored, known, new] = states.map(Tree::parse);
     let (stored, known, new) = (stored?.0, known?.0, new?.0);
-    let mut carriers = Vec::new();
-    find_carriers(&stored, &known, Identity::Distinct, &mut carriers);
+    let mut carriers = carriers(&stored, &known);
     if carriers.is_empty() {
         return Ok(());
     }
@@ -325,6 +331,7 @@ pub(super) fn check(
             Some(successor) => canonical(successor) != canonical(carrier.known),
         };
         let cause = match carrier.identity {
+            _ if exchange.is_strict && states[1] != states[2] => "its type has `STRICT_STATE`",
             _ if comparisons > MAX_COMPARISONS => "the command changes too many values",
             Identity::Lost if !new.is_nil() && states[1] != states[2] => {
                 "it is part of a key of a map or a set"

@@ -11,19 +11,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odeon_kernel::locks;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::activity::ProblemKind;
 use super::call::Service;
+use super::defaults::MarkedJson;
 use super::identity::with_id;
 use super::json_fields::{check_kept, decode_whole};
 use super::moved_values::{Exchange, Moved};
+use super::replies::{RepliesAfter, ReplyHandle};
 use super::rows::{self, COUNTS, HELD};
 use super::state::Loaded;
 use super::timed_rows::{TimedRows, row_key};
 use super::unknown_fields::Conflict;
 use super::wire::{
-    self, HOLD, MAX_KEY_BYTES, Outcome, REQUEST_ID, RETRIABLE, SKIP, TICK, brief, is_strict,
-    key_text,
+    self, HOLD, MAX_KEY_BYTES, Outcome, REQUEST_ID, RETRIABLE, SKIP, STRICT, TICK, brief,
+    is_strict, key_text,
 };
 use crate::dsl::build::push;
 use crate::engine::output::{Placement, key_hash};
@@ -31,12 +34,9 @@ use crate::engine::program::{Event, Fault, FaultKind, Flow, NodeId, Out, catch, 
 use crate::engine::task::{Origin, Raw, Task, TaskState};
 use crate::key::encoded;
 use crate::{
-    BoxError, DropReason, DurableActor, Effects, Format, Json, Key, Plan, Record, RecordHeader,
-    Stage, StoreId, Topic, TopicId,
+    BoxError, DropReason, DurableActor, Effects, Format, Key, Plan, Record, RecordHeader, Stage,
+    StoreId, Topic, TopicId,
 };
-
-/// The row of the store `requests` with the offset of the last command.
-const LAST_OFFSET: &[u8] = &[0xff];
 
 /// A command for an actor of this task.
 pub(super) struct Command {
@@ -142,7 +142,7 @@ impl Actors {
             return Ok(());
         }
         let offset = task.origin.at.map_or(0, |(_, offset)| offset).to_be_bytes();
-        if !self.advance_offset(&offset, task)? {
+        if !self.advance_offset(offset, record.timestamp, task)? {
             return task.drop_record(DropReason::Late);
         }
         // By the host's clock alone, an id could expire while its retry waits in the topic.
@@ -176,17 +176,6 @@ impl Actors {
             Some(waits) => self.hold(&command, None, waits, task),
             None => Ok(()),
         }
-    }
-
-    /// Stores the command's offset, and returns whether it is new. The group's offsets alone would not do: they expire
-    /// while no host runs.
-    fn advance_offset(&self, offset: &[u8], task: &mut Task<'_>) -> Flow<bool> {
-        let is_new = task.get(self.requests.0, LAST_OFFSET)?.is_none_or(|last| last[..] < *offset);
-        if is_new {
-            let time = task.stream_time();
-            task.open.put(self.requests.0, LAST_OFFSET, Some(offset), time);
-        }
-        Ok(is_new)
     }
 
     /// Returns the key in its one valid encoding.
@@ -287,7 +276,7 @@ impl Actors {
                     Some(error) => {
                         Err(failed(format!("the stored reply cannot be sent: {error}")).into())
                     }
-                    None => Ok(self.repeat_outcome(&row, stored, &to, task)?),
+                    None => Ok(self.repeat_outcome(command, &row, stored, &to, task)?),
                 };
             }
             to.request = Some((row, command.stored_at.max(task.now) + self.id_retention_ms));
@@ -311,13 +300,21 @@ impl Actors {
         mut to: Recipients,
         task: &mut Task<'_>,
     ) -> Flow<Option<Waits>> {
-        let is_typed = command.headers.iter().any(|header| header.key == HOLD);
+        // A `Caller` repeats its command, so a dead letter could make it take effect twice.
+        let is_typed =
+            wire::has(&command.headers, HOLD) || to.caller.is_some() && is_strict(&command.headers);
         let (reason, is_dead_letter) = match failure {
             Failure::Rejected(error) => {
+                self.abandon_reply(&command.key, &command.value, &error, task)?;
                 self.respond(&Outcome::<()>::Rejected(brief(&error)), &to, task)?;
                 return to.caller.map_or_else(|| Err(failed(error)), |_| Ok(None));
             }
-            Failure::Fault(fault) => return self.respond_failed(fault, &to, task).map(|()| None),
+            Failure::Fault(fault) => {
+                if let FaultKind::Record(_, cause) = &*fault {
+                    self.abandon_reply(&command.key, &command.value, cause, task)?;
+                }
+                return self.respond_failed(fault, &to, task).map(|()| None);
+            }
             Failure::Undecodable(error) => {
                 (brief(&format!("the command does not decode: {error}")), !is_typed)
             }
@@ -410,7 +407,7 @@ impl Actors {
 
     pub(super) fn respond(
         &self,
-        outcome: &Outcome<impl Serialize>,
+        outcome: &Outcome<impl Serialize + DeserializeOwned>,
         to: &Recipients,
         task: &mut TaskState,
     ) -> Flow {
@@ -495,10 +492,11 @@ fn apply<A: DurableActor>(
     task: &mut Task<'_>,
 ) -> Result<(), Failure> {
     let key = &command.key;
+    let (json, inherited) = ReplyHandle::split(&command.value);
     let decoded = if is_strict(&command.headers) {
-        decode_whole(&command.value)
+        decode_whole(json)
     } else {
-        Json.decode(&command.value)
+        MarkedJson.decode(&command.value)
     };
     let decoded: A::Command = decoded.map_err(Failure::Undecodable)?;
     let row = task.get(actors.state, key)?;
@@ -510,14 +508,19 @@ fn apply<A: DurableActor>(
     })?;
     let (first_output, _) = task.open.mark_outputs();
     let mut effects = Effects::new(A::Key::decode(key).map_err(failed)?, command, actors, task);
-    let reply = state.actor.handle(decoded, &mut effects).map_err(Failure::Rejected)?;
-    let changes = effects.finish()?;
+    let mut reply = match state.actor.handle(decoded, &mut effects) {
+        Err(error) if error.is::<RepliesAfter>() => None,
+        result => Some(result.map_err(Failure::Rejected)?),
+    };
+    let changes = effects.finish(inherited, &mut reply)?;
     if state.is_partly_read() {
-        let is_asked_by_actor =
-            to.caller.is_some() && command.headers.iter().any(|header| header.key == HOLD);
+        let is_asked_by_actor = to.caller.is_some()
+            && wire::has(&command.headers, HOLD)
+            && !wire::has(&command.headers, STRICT);
         let exchange = Exchange {
-            command: &command.value,
+            command: json,
             reply: to.caller.as_ref().and_then(|_| serde_json::to_vec(&reply).ok()),
+            is_strict: A::STRICT_STATE,
             has_effects: is_asked_by_actor
                 || task.open.mark_outputs().0 > first_output
                 || changes.timers.iter().any(|(_, timer)| timer.is_some())
@@ -529,10 +532,11 @@ fn apply<A: DurableActor>(
 
     let (mut row, time) = (None, task.stream_time());
     if !changes.deletes_state {
-        row = state.save(time).map_err(unsaved)?;
+        let fits = |bytes: usize| task.check_size("", key.len() + bytes).is_ok();
+        row = state.save(time, fits).map_err(unsaved)?;
         task.check_size("the actor's state", key.len() + row.as_ref().map_or(0, Vec::len))?;
     }
-    actors.write_replies(command, &reply, changes.replies, to, task)?;
+    actors.write_replies(command, reply, changes.replies, to, task)?;
 
     // From here on, every error is fatal to the task.
     if row.is_some() || changes.deletes_state && has_row {

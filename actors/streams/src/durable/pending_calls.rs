@@ -17,11 +17,12 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::activity::{ProblemKind, Started};
-use super::call::{Attempt, CallError, Output, TimedOut, rejection, retry_delay};
+use super::call::{Attempt, CallError, Notice, Output, TimedOut, rejection, retry_delay};
 use super::call_queue::{ActorId, CallId, CallQueue, NEVER, Pacer};
 use super::identity::digest;
 use super::operator::{Actors, Command};
 use super::rows::{self, CALLS, CallProgress, CallRow, PROGRESS, call_key_of};
+use super::unknown_defaults::from_json;
 use super::wire::{self, brief};
 use crate::engine::program::{Flow, catch, failed};
 use crate::engine::task::{Raw, Task, TaskState};
@@ -162,7 +163,7 @@ impl Actors {
     fn unreadable(&self, service: usize, call: &CallRow) -> Option<String> {
         let argument = &self.services[service].argument;
         let error =
-            catch(|| argument.check(&call.argument, call.unread.as_ref()).map_err(failed)).err()?;
+            catch(|| argument.check(call.json(), call.unread.as_ref()).map_err(failed)).err()?;
         Some(format!("can decode the argument: {error}"))
     }
 
@@ -233,8 +234,7 @@ impl Actors {
         };
         let deadline = self.deadline(service, &call);
         if task.now >= deadline {
-            let error = format!("the deadline passed after {}", call.progress.summary());
-            return self.end_call(service, &call, Err(CallError::OutcomeUnknown(error)), task);
+            return self.end_overdue(service, &call, task);
         }
         task.actors.calls.unattempted.remove(&call.sequence());
         // If the next owner finds this flag, it counts the attempt as interrupted.
@@ -245,7 +245,7 @@ impl Actors {
             service,
             id: call.id,
             row: call.key,
-            argument: call.row.argument,
+            argument: call.row.json().to_owned(),
             deadline,
             attempt: Attempt {
                 idempotency_key: call.row.idempotency_key,
@@ -255,6 +255,11 @@ impl Actors {
             },
         });
         Ok(())
+    }
+
+    fn end_overdue(&self, service: usize, call: &StoredCall, task: &mut Task<'_>) -> Flow {
+        let error = format!("the deadline passed after {}", call.progress.summary());
+        self.end_call(service, call, Err(CallError::OutcomeUnknown(error)), task)
     }
 
     pub(super) fn deadline(&self, service: usize, call: &StoredCall) -> i64 {
@@ -270,11 +275,18 @@ impl Actors {
         }
         for (Started { service, id, .. }, result) in std::mem::take(&mut task.actors.ended) {
             let has_timed_out = result.as_ref().is_err_and(|error| error.is::<TimedOut>());
+            let notice = result.as_ref().err().and_then(|error| error.downcast_ref::<Notice>());
+            if matches!(notice, Some(Notice::Parked)) {
+                task.actors.calls.queues[service].park(id);
+                continue;
+            }
+            let is_overdue = matches!(notice, Some(Notice::Overdue));
             // A cancelled call has no slot.
             if task.actors.calls.queues[service].finish(id, has_timed_out) {
                 let call = self.queued_call(service, id, task)?;
                 match result.map_err(|error| rejection(&*error).ok_or(error)) {
                     Ok(output) => self.end_call(service, &call, Ok(output), task)?,
+                    Err(_) if is_overdue => self.end_overdue(service, &call, task)?,
                     Err(Ok(rejected)) => self.end_call(service, &call, Err(rejected), task)?,
                     Err(Err(error)) => self.fail_attempt(service, call, &error, task)?,
                 }
@@ -342,7 +354,8 @@ impl Actors {
         let (done, row) = (&self.services[service].done, &call.row);
         let sent = task.with_headers(row.headers.to_vec(), |task| {
             let mut send = |result| {
-                let command = catch(|| done(&row.argument, result).map_err(failed))?;
+                let mut command = catch(|| done(row.json(), result).map_err(failed))?;
+                command.extend_from_slice(wire::split_handle(row.argument.as_bytes()).1);
                 self.send(&row.idempotency_key, &row.actor.0, &command, task)
             };
             send(result).or_else(|error| {
@@ -365,13 +378,16 @@ impl Actors {
         sent.or_else(|error| {
             let raw = Raw {
                 key: Some(row.actor.0.clone()),
-                value: Some(row.argument.clone().into()),
+                value: Some(row.json().to_owned().into()),
                 timestamp: task.now,
             };
             let mut headers = row.headers.to_vec();
             headers.push(RecordHeader::new(wire::ARGUMENT, name.clone()));
             let fault = failed(format!("call {name} ended without a command: {error}"));
-            self.on_behalf_of(raw, headers, task, |_| Err(fault))
+            self.on_behalf_of(raw, headers, task, |task| {
+                self.abandon_reply(&row.actor.0, row.argument.as_bytes(), &fault, task)?;
+                Err(fault)
+            })
         })
     }
 
@@ -491,7 +507,7 @@ impl Actors {
         let id = ActorId::of(actor);
         for row in task.actors.calls.queues[request.service].calls_of(id) {
             let call = self.queued_call(request.service, (id, row), task)?;
-            let is_equal = |argument: &Argument| argument.matches(&call.row.argument);
+            let is_equal = |argument: &Argument| argument.matches(call.row.json());
             if call.row.actor.0 == actor && request.argument.as_ref().is_none_or(is_equal) {
                 self.cancel_call(call, "its actor", task);
             }
@@ -601,13 +617,13 @@ pub(super) struct Cancellation {
 /// An argument as this release reads it. Another release may have stored the same one with more or fewer fields.
 pub(super) struct Argument {
     value: Value,
-    read: fn(&str) -> serde_json::Result<Value>,
+    read: fn(&str) -> Result<Value, BoxError>,
 }
 
 impl Argument {
     pub(super) fn new<In: Serialize + DeserializeOwned>(json: &str) -> Flow<Self> {
-        let read = |json: &str| {
-            serde_json::from_slice(&serde_json::to_vec(&serde_json::from_str::<In>(json)?)?)
+        let read = |json: &str| -> Result<Value, BoxError> {
+            Ok(serde_json::from_slice(&serde_json::to_vec(&from_json::<In>(json.as_bytes())?.0)?)?)
         };
         Ok(Self { value: read(json).map_err(failed)?, read })
     }

@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::operator::{Actors, Command, Recipients};
 use super::timed_rows::row_key;
-use super::wire::{self, Outcome, REPLY_TO, REQUEST_ID};
+use super::wire::{self, BEFORE_HANDLE, NOTIFY, Outcome, REPLY_TO, REQUEST_ID, WAITING};
 use crate::DAY;
 use crate::engine::program::{Flow, failed};
 use crate::engine::task::{Task, TaskState};
@@ -27,6 +28,29 @@ const PENDING_DAYS: u32 = 366;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[must_use = "keep the handle in the state, or its caller gets no reply"]
 pub struct ReplyHandle(u32, Request);
+
+impl ReplyHandle {
+    /// Makes a call's argument pass the handle on to the command with its result.
+    pub(super) fn append_to(&self, argument: &mut String) -> Flow {
+        if self.1 != Request::None {
+            argument.push(char::from(BEFORE_HANDLE));
+            argument.push_str(&serde_json::to_string(self).map_err(failed)?);
+        }
+        Ok(())
+    }
+
+    /// Returns the JSON of an argument or a command, and its handle. An invalid one stays, so that decoding fails.
+    pub(super) fn split(value: &[u8]) -> (&[u8], Option<Self>) {
+        let (json, rest) = wire::split_handle(value);
+        let handle = rest.get(1..).and_then(|handle| serde_json::from_slice::<Self>(handle).ok());
+        (if handle.is_some() { json } else { value }, handle)
+    }
+}
+
+/// The error of [`Effects::reply_after`](crate::Effects::reply_after), which the host takes as a success.
+#[derive(Debug, thiserror::Error)]
+#[error("the handler must return the result of `reply_after` unchanged")]
+pub(super) struct RepliesAfter;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -77,12 +101,16 @@ fn owner(command: &Command, task: &TaskState) -> u32 {
 #[derive(Default)]
 pub(super) struct Replies {
     /// The command's own request, if its reply comes later.
-    deferred: Option<Request>,
+    pub(super) deferred: Option<Request>,
     pub(super) outcomes: BTreeMap<Request, Vec<u8>>,
 }
 
 impl Replies {
     pub(super) fn defer(&mut self, command: &Command, task: &TaskState) -> Flow<ReplyHandle> {
+        if let (_, Some(inherited)) = ReplyHandle::split(&command.value) {
+            self.deferred = Some(Request::None);
+            return Ok(inherited);
+        }
         let caller = wire::text_header(&command.headers, REPLY_TO);
         let request = match (wire::header(&command.headers, REQUEST_ID)?, caller) {
             (Some(id), _) => {
@@ -118,7 +146,7 @@ impl Actors {
     pub(super) fn write_replies(
         &self,
         command: &Command,
-        returned: &impl Serialize,
+        returned: Option<impl Serialize + DeserializeOwned>,
         Replies { deferred, mut outcomes }: Replies,
         to: &Recipients,
         task: &mut Task<'_>,
@@ -130,17 +158,39 @@ impl Actors {
             answered.extend(row.map(|row| (row, outcome)));
         }
         match (deferred, own, &to.request) {
-            (None, ..) => self.respond(&Outcome::Ok(returned), to, task)?,
+            (None, ..) => {
+                returned.map_or(Ok(()), |reply| self.respond(&Outcome::Ok(reply), to, task))?
+            }
             (_, Some(outcome), _) => self.write_outcome(&outcome, to, task)?,
             (_, None, Some((row, until))) => {
                 let pending = Pending { since: command.stored_at, callers: Vec::new() };
                 let until = (task.now + millis(PENDING_DAYS * DAY)).max(*until);
-                self.store_pending(row, until, &pending.with_caller(to)?, task)?;
+                self.store_pending(command, (row.as_slice(), until), pending, to, task)?;
             }
             (_, None, None) => {}
         }
         let until = command.stored_at.max(task.now) + self.id_retention_ms;
         for (row, outcome) in answered {
+            self.requests.remove(&row, task)?;
+            self.requests.insert(&row, until, &outcome, &[], task);
+        }
+        Ok(())
+    }
+
+    /// Notifies the callers that wait for an argument or a command, if any, that it becomes a dead letter.
+    pub(super) fn abandon_reply(
+        &self,
+        actor: &Bytes,
+        value: &[u8],
+        reason: &impl std::fmt::Display,
+        task: &mut Task<'_>,
+    ) -> Flow {
+        let (_, Some(ReplyHandle(_, request))) = ReplyHandle::split(value) else {
+            return Ok(());
+        };
+        let outcome = Outcome::<()>::Unfinished(wire::brief(reason)).encode()?;
+        if let Some(row) = self.write_later_reply(actor, request, &outcome, task)? {
+            let until = task.now + self.id_retention_ms;
             self.requests.remove(&row, task)?;
             self.requests.insert(&row, until, &outcome, &[], task);
         }
@@ -182,23 +232,39 @@ impl Actors {
     /// Gives the caller of a repeated request the stored outcome, or adds it to the callers that wait.
     pub(super) fn repeat_outcome(
         &self,
+        command: &Command,
         row: &[u8],
         (until, outcome): (i64, Bytes),
         to: &Recipients,
         task: &mut TaskState,
     ) -> Flow {
         match Pending::decode(&outcome) {
-            Some(pending) => self.store_pending(row, until, &pending.with_caller(to)?, task),
+            Some(pending) => self.store_pending(command, (row, until), pending, to, task),
             None => self.write_outcome(&outcome, to, task),
         }
     }
 
-    fn store_pending(&self, row: &[u8], until: i64, outcome: &[u8], task: &mut TaskState) -> Flow {
+    fn store_pending(
+        &self,
+        command: &Command,
+        (row, until): (&[u8], i64),
+        pending: Pending,
+        to: &Recipients,
+        task: &mut TaskState,
+    ) -> Flow {
+        let outcome = pending.with_caller(to)?;
         task.check_size(
             "the list of waiting callers",
             row.len() + size_of::<i64>() + outcome.len(),
         )?;
-        self.requests.insert(row, until, outcome, &[], task);
+        if wire::has(&command.headers, NOTIFY) {
+            self.write_outcome(
+                WAITING,
+                &Recipients { caller: to.caller.clone(), request: None },
+                task,
+            )?;
+        }
+        self.requests.insert(row, until, &outcome, &[], task);
         Ok(())
     }
 }

@@ -107,7 +107,7 @@ pub(super) struct HeldRow {
 #[derive(Serialize, Deserialize)]
 pub(super) struct CallRow {
     pub(super) actor: Binary,
-    /// As JSON.
+    /// As JSON, and then the handle if `reply_after` has requested the call.
     pub(super) argument: String,
     pub(super) headers: StoredHeaders,
     pub(super) idempotency_key: String,
@@ -117,6 +117,13 @@ pub(super) struct CallRow {
     /// A host of 0.1.2 does not write it.
     #[serde(default)]
     pub(super) unread: Option<Unread>,
+}
+
+impl CallRow {
+    /// The argument without a handle.
+    pub(super) fn json(&self) -> &str {
+        &self.argument[..super::wire::split_handle(self.argument.as_bytes()).0.len()]
+    }
 }
 
 /// What has happened to a call since its [`CallRow`] was written.
@@ -151,6 +158,11 @@ impl CallProgress {
             0 => String::new(),
             count => format!(" and {count} interrupted"),
         };
-        format!("{} failed{interrupted} attempts; last error: {:?}", self.failures, self.last_error)
+        let cause = match (self.failures, self.interruptions) {
+            (0, 0) => "; it waited for a host, a slot or the rate limit".to_owned(),
+            (0, _) => String::new(),
+            _ => format!("; last error: {:?}", self.last_error),
+        };
+        format!("{} failed{interrupted} attempts{cause}", self.failures)
     }
 }

@@ -1,4 +1,5 @@
-//! An actor's row in the store `state`: the time, then `0xc1` and a version unless that is 0, then MessagePack.
+//! An actor's row in the store `state`: the time, then `0xc1` and a version unless that is 0, then MessagePack,
+//! then its [`marks`] if it has any.
 //!
 //! MessagePack never uses `0xc1`, so a host of 0.1.1, which knows no versions, cannot read or overwrite such a row.
 
@@ -6,7 +7,10 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::moved_values::{self, Exchange};
+use super::outline::{Encoding, Outline};
+use super::unknown_defaults::{UnknownDefaults, from_state};
 use super::unknown_fields::{self, Tree, has_same_bytes};
+use super::{defaults, marks};
 use crate::state::codec::{Reader, put_time, put_value};
 use crate::{BoxError, DurableActor, Key};
 
@@ -17,6 +21,7 @@ const VERSIONED: u8 = 0xc1;
 pub struct OldState<'a> {
     version: u32,
     pub(super) value: &'a [u8],
+    marks: &'a [u8],
 }
 
 impl<'a> OldState<'a> {
@@ -27,7 +32,8 @@ impl<'a> OldState<'a> {
             Some(&VERSIONED) => u32::decode(&reader.take(5)?[1..])?,
             _ => 0,
         };
-        Ok(Self { version, value: reader.0 })
+        let (value, marks) = marks::split_state(reader.0);
+        Ok(Self { version, value, marks })
     }
 
     /// The version of the host that stored it.
@@ -40,7 +46,7 @@ impl<'a> OldState<'a> {
     /// # Errors
     /// If it does not decode as `T`.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, BoxError> {
-        Reader(self.value).value()
+        from_state(self.value, self.marks)
     }
 }
 
@@ -75,8 +81,9 @@ pub(super) struct Loaded<A> {
     row: Option<Bytes>,
     /// The encoding of `actor` before the command. Unlike the row, it has only the fields that this release knows.
     before: Vec<u8>,
-    /// The value in `row`, if it has this version.
+    /// The value in `row`, if it has this version, without the unknown fields that have their defaults.
     stored: Option<Bytes>,
+    defaults: UnknownDefaults,
     is_read_whole: bool,
 }
 
@@ -84,9 +91,18 @@ impl<A: DurableActor> Loaded<A> {
     pub(super) fn new(row: Option<Bytes>) -> Result<Self, BoxError> {
         let actor = read_or_default(row.as_deref())?;
         let (before, mut stored) = (encode(&actor)?, None);
+        let mut defaults = UnknownDefaults::default();
         if let Some(row) = &row {
             let state = OldState::of_row(row)?;
             stored = (state.version == A::VERSION).then(|| row.slice_ref(state.value));
+            if stored.is_some() && !state.marks.is_empty() && !has_same_bytes(state.value, &before)
+            {
+                let outline =
+                    Outline::of(&actor, Encoding::MessagePack { is_human_readable: false })?;
+                let (taken, rest) =
+                    UnknownDefaults::take((state.value, state.marks), (&before, &outline))?;
+                (defaults, stored) = (taken, Some(rest.into()));
+            }
         }
         // Some types are stored in their human-readable form.
         let is_written_back = |stored: &[u8]| {
@@ -101,6 +117,7 @@ impl<A: DurableActor> Loaded<A> {
             row,
             before,
             stored,
+            defaults,
         })
     }
 
@@ -126,25 +143,57 @@ impl<A: DurableActor> Loaded<A> {
         moved_values::check([stored, &self.before, &after], exchange, &read_back::<A>)
     }
 
-    /// Returns the new row, or `None` if the command has changed nothing.
-    pub(super) fn save(&self, time: i64) -> Result<Option<Vec<u8>>, BoxError> {
+    /// Returns the new row, or `None` if the command has changed nothing. It has marks if that size `fits`.
+    pub(super) fn save(
+        &self,
+        time: i64,
+        fits: impl Fn(usize) -> bool,
+    ) -> Result<Option<Vec<u8>>, BoxError> {
         let after = encode(&self.actor)?;
         if self.is_read_whole && after == self.before || self.is_unchanged(&after)? {
             return Ok(None);
         }
         let mut value = Vec::new();
         put_value(&mut value, &self.actor)?;
-        if let Some(stored) = self.partly_read() {
-            value = unknown_fields::carry(stored, &self.before, value, &read_back::<A>)?;
+        let encoding = Encoding::MessagePack { is_human_readable: !has_same_bytes(&value, &after) };
+        let decode = |value: &[u8]| Reader(value).value::<A>().ok();
+        let mut flags = defaults::find(&self.actor, (value.as_slice(), encoding), decode)?;
+        if self.is_partly_read() || !self.defaults.is_empty() {
+            (value, flags) =
+                self.with_unknown_fields((&value, &flags, &Outline::of(&self.actor, encoding)?))?;
         }
-        let mut row = Vec::with_capacity(value.len() + 13);
+        let marks = marks::pack(&flags);
+        let mut row = Vec::with_capacity(value.len() + marks.len() + 13);
         put_time(&mut row, time);
         if A::VERSION > 0 {
             row.push(VERSIONED);
             A::VERSION.encode(&mut row);
         }
         row.extend(value);
+        if fits(row.len() + marks.len()) {
+            row.extend(marks);
+        }
         Ok(Some(row))
+    }
+
+    /// Adds the unknown fields to a new state and its flags.
+    fn with_unknown_fields(
+        &self,
+        new: (&[u8], &[bool], &Outline),
+    ) -> Result<(Vec<u8>, Vec<bool>), BoxError> {
+        let mut merged = new.0.to_vec();
+        if let Some(stored) = self.partly_read() {
+            merged = unknown_fields::carry(stored, &self.before, merged, &read_back::<A>)?;
+        }
+        let (whole, flags) = self.defaults.put_back(new, &merged)?;
+        let read = |value: &[u8]| Tree::parse(&read_back::<A>(value).ok()?).ok();
+        if whole == merged
+            || read(&whole).zip(read(&merged)).is_some_and(|(a, b)| a.has_values_of(&b))
+        {
+            return Ok((whole, flags));
+        }
+        // This release denies one of the defaults, or reads it as an alias.
+        UnknownDefaults::default().put_back(new, &merged)
     }
 
     /// Whether the next command would find the same state without a write. A second load shows which collections have

@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odeon_client::RecordHeader;
-pub(super) use odeon_streams_pending::{SKIP, hexadecimal};
+pub(super) use odeon_streams_pending::{BEFORE_HANDLE, SKIP, hexadecimal, split_handle};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::defaults::to_json;
 use super::json_fields::decode_whole;
 use super::replies::Pending;
+use super::unknown_defaults::from_json;
 use crate::engine::Headers;
 use crate::engine::program::{Flow, failed};
 use crate::engine::task::TaskState;
@@ -33,6 +35,9 @@ pub(super) const TICK: &str = "odeon-tick";
 pub(super) const ARGUMENT: &str = "odeon-call";
 /// Marks a reply or a dead letter whose failure is not remembered under the request id.
 pub(super) const RETRIABLE: &str = "odeon-retriable";
+/// Marks a request whose caller first gets [`WAITING`] if the actor replies later.
+pub(super) const NOTIFY: &str = "odeon-notify";
+pub(super) const WAITING: &[u8] = br#"{"waiting":true}"#;
 /// The headers of W3C Trace Context, which follow a command to all its effects.
 const TRACE: [&str; 2] = ["traceparent", "tracestate"];
 
@@ -51,22 +56,24 @@ pub(super) enum Outcome<R> {
     Ok(R),
     Rejected(String),
     Failed(String),
+    /// The command took effect, but the result of its `reply_after` call did not.
+    Unfinished(String),
     /// The actor replies later. This is only stored, but a host of 0.1.2 sends it in reply to a repeated request.
     Pending(Pending),
 }
 
-impl<R: Serialize> Outcome<R> {
+impl<R: Serialize + DeserializeOwned> Outcome<R> {
     pub(super) fn encode(&self) -> Flow<Vec<u8>> {
-        serde_json::to_vec(self)
-            .map_err(|error| failed(format!("the reply does not encode: {error}")))
+        to_json(self).map_err(|error| failed(format!("the reply does not encode: {error}")))
     }
 }
 
 pub(crate) fn decode_reply<R: DeserializeOwned>(bytes: &[u8]) -> Result<R, AskError> {
-    match serde_json::from_slice(bytes) {
+    match from_json(bytes).map(|(outcome, _)| outcome) {
         Ok(Outcome::Ok(reply)) => Ok(reply),
         Ok(Outcome::Rejected(reason)) => Err(AskError::Rejected(reason)),
         Ok(Outcome::Failed(reason)) => Err(AskError::Failed(reason)),
+        Ok(Outcome::Unfinished(reason)) => Err(AskError::Unfinished(reason)),
         Ok(Outcome::Pending(_)) => Err(AskError::OutcomeUnknown(
             "the actor replies later, which needs a host of Odeon 0.1.3 or later".to_owned(),
         )),
@@ -83,6 +90,10 @@ pub(super) fn check_length(what: &str, bytes: &[u8], limit: usize) -> Flow {
 
 fn last<'a>(headers: &'a [RecordHeader], name: &str) -> Option<&'a RecordHeader> {
     headers.iter().rfind(|header| header.key == name.as_bytes())
+}
+
+pub(super) fn has(headers: &[RecordHeader], name: &str) -> bool {
+    last(headers, name).is_some()
 }
 
 /// The value of the last header with a name.
@@ -124,7 +135,8 @@ pub(super) fn number_header<N: FromStr>(headers: &[RecordHeader], name: &str) ->
 
 /// Whether a header has a meaning for hosts, so that a handler must not set it.
 pub(super) fn is_reserved(name: &str) -> bool {
-    [REPLY_TO, REQUEST_ID, ID, HOLD, STRICT, SKIP, TICK, RETRIABLE, ARGUMENT].contains(&name)
+    [REPLY_TO, REQUEST_ID, ID, HOLD, STRICT, SKIP, TICK, RETRIABLE, NOTIFY, ARGUMENT]
+        .contains(&name)
 }
 
 pub(super) fn trace_headers(headers: &[RecordHeader]) -> Vec<RecordHeader> {
@@ -147,7 +159,7 @@ pub(super) fn with_mark(task: &TaskState, name: &'static str) -> Vec<RecordHeade
 pub(super) fn encode_command<C: Serialize + DeserializeOwned>(
     command: &C,
 ) -> Result<Vec<u8>, BoxError> {
-    let bytes = serde_json::to_vec(command)?;
+    let bytes = to_json(command)?;
     decode_whole::<C>(&bytes)
         .map_err(|error| format!("the command cannot be read back: {error}"))?;
     Ok(bytes)

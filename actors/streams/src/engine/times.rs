@@ -10,6 +10,8 @@
 //! | `b` | The task has a backlog of results that are due. |
 //! | `m` | The task has seen a key outside the partition that murmur2 gives it. |
 //! | `@ID` | The id of the offset's topic, which the runtime appends. |
+//!
+//! The runtime also appends the words of `runtime/log_ends.rs`.
 
 use std::fmt::Write;
 
@@ -95,7 +97,7 @@ impl Times {
     }
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     let mut words = text.split(' ');
     let is_ours = words.next() == Some(VERSION);
     words.filter(move |_| is_ours)

@@ -210,12 +210,15 @@ async fn fatal_error(instance: &Instance) -> Option<Error> {
     instance.fatal.borrow().clone()
 }
 
-/// Waits until this instance has all tasks of the application, and none of them can work.
+/// Waits until this instance has all tasks of the application, and none of them can work. A torn task keeps its
+/// ownership, because it resumes when an operator accepts its state.
 async fn all_tasks_failed(instance: &Instance) {
     let has_failed = |reports: &std::collections::BTreeMap<_, super::instance::TaskReport>| {
         let active: Vec<_> = instance.assignment.borrow().active.keys().copied().collect();
         active.len() == reports.len()
-            && active.iter().all(|task| reports[task].status.phase == Phase::Failed)
+            && active.iter().all(|task| {
+                reports[task].status.phase == Phase::Failed && reports[task].ownership.is_none()
+            })
     };
     instance.until_reports(|reports| !reports.is_empty() && has_failed(reports)).await;
 }

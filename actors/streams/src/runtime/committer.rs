@@ -8,8 +8,8 @@
 mod writer;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use odeon_client::{ClientError, ErrorCode, TopicPartition};
@@ -19,6 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use self::writer::Writer;
 pub(super) use self::writer::fence;
 use super::instance::Instance;
+use super::log_ends::LogEnds;
 use crate::engine::Bundle;
 use crate::{Error, StoreId, TaskId, TopicKind};
 
@@ -43,6 +44,8 @@ pub(super) struct Link {
     ownership: u64,
     outcomes: mpsc::UnboundedSender<Outcome>,
     is_rejected: AtomicBool,
+    /// As of its last commit.
+    ends: Mutex<LogEnds>,
 }
 
 impl Link {
@@ -50,9 +53,19 @@ impl Link {
     pub(super) fn new(
         task: TaskId,
         ownership: u64,
+        ends: LogEnds,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Outcome>) {
         let (outcomes, receiver) = mpsc::unbounded_channel();
-        (Arc::new(Self { task, ownership, outcomes, is_rejected: false.into() }), receiver)
+        (
+            Arc::new(Self {
+                task,
+                ownership,
+                outcomes,
+                is_rejected: false.into(),
+                ends: ends.into(),
+            }),
+            receiver,
+        )
     }
 
     fn is_open(&self) -> bool {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use odeon_client::{Client, GroupMetadata, TopicPartition};
 use odeon_kernel::{Seams, watch};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc};
 
 use super::committer::Request;
 use super::directory::StateDirectory;
@@ -21,6 +21,9 @@ use super::{Config, Status, TaskStatus};
 use crate::engine::Watermark;
 use crate::topology::GlobalRows;
 use crate::{Error, TaskId, Topology};
+
+/// How many starting tasks may examine a log concurrently, each with a consumer of its own.
+const MAX_SCANS: usize = 16;
 
 /// What does not depend on the topics.
 #[derive(Debug, Clone)]
@@ -135,7 +138,8 @@ pub(super) struct Instance {
     pub(super) committer: Mailbox<Request>,
     pub(super) reader: Mailbox<Subscribe>,
     pub(super) restorer: Mailbox<Subscribe>,
-    /// Committed offsets of repartition topics that have not been purged yet.
+    pub(super) scans: Semaphore,
+    /// The offsets before which repartition topics and changelogs are to be purged.
     pub(super) purgeable: Mutex<BTreeMap<TopicPartition, i64>>,
     /// Asks the member for a rebalance.
     pub(super) rebalance: Notify,
@@ -170,6 +174,7 @@ impl Instance {
             committer: Mailbox::new(),
             reader: Mailbox::new(),
             restorer: Mailbox::new(),
+            scans: Semaphore::new(MAX_SCANS),
             purgeable: Mutex::default(),
             rebalance: Notify::new(),
             recheck: Notify::new(),

@@ -13,6 +13,7 @@ use super::group::{Shape, SubShape};
 use super::instance::Context;
 use super::registry::{self, Entry, Registry};
 use super::state::Log;
+use super::topic_configs::TopicConfig;
 use super::{Config, StartFrom, actor_partitions, topic_configs};
 use crate::engine::times;
 use crate::topology::GlobalRows;
@@ -29,7 +30,7 @@ pub(super) struct Layout {
     topics: Topics,
     /// The ids that they had before they were mirrored. Entries and offsets store the first of these.
     pub(super) lineages: Lineages,
-    delete_retentions_ms: BTreeMap<Arc<str>, i64>,
+    configs: BTreeMap<Arc<str>, TopicConfig>,
     /// See [`history`].
     history: String,
     /// With `StartFrom::Latest`, where the input partitions ended when the instance started.
@@ -101,7 +102,7 @@ impl Layout {
             found_at_ms: context.seams.clock.now_ms(),
             topics,
             lineages,
-            delete_retentions_ms: topic_configs::reconcile(context).await?,
+            configs: topic_configs::reconcile(context).await?,
             latest: BTreeMap::new(),
             history: history(client),
         })
@@ -194,9 +195,19 @@ impl Layout {
         logs.collect()
     }
 
-    /// How long a store's topic keeps tombstones.
-    pub(super) fn delete_retention_ms(&self, topic: &str) -> i64 {
-        self.delete_retentions_ms[topic]
+    /// A hash that a topic shares with its copies, but not with a recreated topic.
+    pub(super) fn log_name(&self, topic: &str) -> u32 {
+        times::clock_name(&format!("{topic}/{}", self.lineages.origin(self.topic(topic).id)))
+    }
+
+    /// A hash that differs in each copy of a topic, and after each recovery.
+    pub(super) fn history_of(&self, topic: &str) -> u32 {
+        times::clock_name(&format!("{}{}", self.topic(topic).id, self.history))
+    }
+
+    /// The settings of a store's topic.
+    pub(super) fn config(&self, topic: &str) -> TopicConfig {
+        self.configs[topic]
     }
 }
 

@@ -92,8 +92,9 @@ impl Topology {
         let names: BTreeSet<&str> =
             internal.map(|topic| &*topic.name).chain(recorded.map(String::as_str)).collect();
         // The registry goes last, so that an application cannot start after half a reset.
-        let registry = registry::topic_name(application);
-        let names: Vec<&str> = names.into_iter().chain([&*registry]).collect();
+        let (torn, registry) =
+            (super::torn::topic_name(application), registry::topic_name(application));
+        let names: Vec<&str> = names.into_iter().chain([&*torn, &*registry]).collect();
         let existing = layout::existing(client, &names).await?;
         Ok(ResetPlan {
             application: application.to_owned(),

@@ -6,11 +6,13 @@
 mod backend;
 mod changes;
 mod committed;
+mod expiry;
 mod file;
 mod runs;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
@@ -19,6 +21,7 @@ use odeon_client::{FetchedBatches, TopicPartition};
 use odeon_kernel::locks;
 
 pub(super) use self::committed::{Committed, Layers};
+use self::expiry::Spans;
 use self::file::{Checkpoint, Position, StateFile};
 use self::runs::Runs;
 use super::directory::StateDirectory;
@@ -99,6 +102,8 @@ pub(super) struct TaskState {
     runs: Runs,
     /// The next offset of each log; `None` if nothing has been read from it.
     positions: Vec<Option<i64>>,
+    /// For each store whose rows expire, by its name.
+    spans: BTreeMap<String, Spans>,
     /// When the state last had everything that was in its logs, or else when it was created.
     complete_at_ms: i64,
     checkpointed: Checkpoint,
@@ -117,6 +122,7 @@ impl TaskState {
             file: None,
             runs: Runs::new(Arc::clone(spec.directory.disk()), spec.runs_path()),
             positions: vec![None; spec.logs.len()],
+            spans: BTreeMap::new(),
             complete_at_ms: now_ms,
             checkpointed: Checkpoint::default(),
             checkpointed_at_ms: now_ms,
@@ -151,6 +157,8 @@ impl TaskState {
             Err(error) if error.is_corruption() => return Ok(Some(error.to_string())),
             Err(error) => return Err(spec.error(error)),
         };
+        let expiring = spec.logs.iter().filter(|log| log.retention_ms.is_some());
+        self.spans = expiring.map(|log| (log.store_name.clone(), Spans::default())).collect();
         if let Some(checkpoint) = checkpoint {
             for position in &checkpoint.positions {
                 let Some(index) = spec.logs.iter().position(|log| position.is_of(log)) else {
@@ -160,6 +168,15 @@ impl TaskState {
                     )));
                 };
                 self.positions[index] = Some(position.next_offset);
+                match (self.spans.get_mut(&position.store), checkpoint.spans.get(&position.store)) {
+                    (Some(spans), Some(stored)) => spans.clone_from(stored),
+                    // Release 0.1.3 stores none.
+                    (Some(spans), None) => {
+                        let last_key = snapshot[&spec.logs[index].store].1.last_key();
+                        spans.add(position.next_offset, last_key, self.checkpointed_at_ms);
+                    }
+                    (None, _) => {}
+                }
             }
             self.complete_at_ms = checkpoint.complete_at_ms;
         }
@@ -220,8 +237,25 @@ impl TaskState {
             if let Some((_, end)) = ends.iter().find(|(store, _)| *store == log.store) {
                 *position = Some(*end);
             }
+            if let Some(spans) = self.spans.get_mut(&log.store_name)
+                && let Some(changes) = bundle.changes.iter().find(|one| one.store == log.store)
+                && let Some(last) = changes.rows.last()
+            {
+                spans.add(position.unwrap_or(0), &last.key, last.timestamp);
+            }
         }
         view.set_input_offsets(&bundle.offsets);
+    }
+
+    /// Returns the offsets before which changelogs have only expired rows, each once.
+    pub(super) fn take_expired(&mut self, now_ms: i64) -> Vec<(TopicPartition, i64)> {
+        let view = locks::read(&self.spec.view);
+        let expired = self.spec.logs.iter().filter_map(|log| {
+            let before = view.expired_before(log.store)?;
+            let end = self.spans.get_mut(&log.store_name)?.take_expired(before, now_ms)?;
+            Some((log.partition.clone(), end))
+        });
+        expired.collect()
     }
 
     /// Applies the next batch that was fetched from a log.
@@ -247,8 +281,12 @@ impl TaskState {
             }
         }
         let mut view = locks::write(&self.spec.view);
+        let mut spans = self.spans.get_mut(&log.store_name);
         for record in &records {
             let Some(key) = &record.key else { continue };
+            if let Some(spans) = &mut spans {
+                spans.add(record.offset + 1, key, record.timestamp);
+            }
             let value = record.value.as_deref();
             match log.retention_ms.and_then(|_| expiry_notice(key, value)) {
                 Some(time) => view.expire(log.store, time),
@@ -322,7 +360,7 @@ impl TaskState {
         let positions = self.spec.logs.iter().zip(&self.positions);
         // Offset 0 stands for a log of which no position is known, so that the file still names its topic.
         let positions = positions.map(|(log, next)| Position::new(log, next.unwrap_or(0)));
-        Checkpoint::new(positions.collect(), self.complete_at_ms)
+        Checkpoint::new(positions.collect(), self.complete_at_ms, self.spans.clone())
     }
 }
 

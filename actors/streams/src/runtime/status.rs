@@ -19,7 +19,8 @@ pub enum Phase {
     Restoring,
     /// It is processing records.
     Running,
-    /// It failed repeatedly, and waits for [`Application::retry_failed`](crate::Application::retry_failed).
+    /// It failed repeatedly, and waits for [`Application::retry_failed`](crate::Application::retry_failed), or its
+    /// state is [torn](Error::Torn).
     Failed,
 }
 

@@ -6,7 +6,10 @@
 
 mod active;
 mod attempts;
+mod consistency;
+mod examination;
 mod follower;
+mod fork;
 mod positions;
 mod processing;
 mod thread;
@@ -156,6 +159,7 @@ async fn follow_assignment(stored: &Stored, id: TaskId) -> Result<(), Error> {
             (report.status.stream_time, report.status.held_until) = (None, None);
             (report.status.held_commands, report.status.pending_calls) = (0, 0);
             report.status.problems.clear();
+            report.status.error.take_if(|error| matches!(error, Error::Torn(_)));
             report.status.stalled = None;
             report.stored.get_or_insert_default();
         });

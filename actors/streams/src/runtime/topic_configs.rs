@@ -1,4 +1,4 @@
-//! Reads the topic settings that an instance depends on, and raises the size limit of its internal topics.
+//! Reads the topic settings that an instance depends on, and raises the limits of its internal topics.
 //!
 //! A setting is assumed only if the application lacks the right to read it. Any other failure stops the start.
 
@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_client::{ClientError, ConfigChange, ConfigEntry, ErrorCode};
+use odeon_client::{ClientError, ConfigChange, ConfigEntry, ErrorCode, TopicPartition};
 
 use super::instance::Context;
-use crate::{Error, TopicKind};
+use crate::{Error, TopicInfo, TopicKind};
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+const RETENTION_MS: &str = "retention.ms";
 const DELETE_RETENTION_MS: &str = "delete.retention.ms";
 const DEFAULT_DELETE_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
 /// How long a broker may take to learn of a new topic.
@@ -27,13 +28,21 @@ fn max_message_bytes(context: &Context) -> i64 {
     i32::try_from(context.config.max_record_bytes).unwrap_or(i32::MAX).into()
 }
 
-/// Raises the size limits that are too low. Returns the `delete.retention.ms` of each store's topic.
-pub(super) async fn reconcile(context: &Context) -> Result<BTreeMap<Arc<str>, i64>, Error> {
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TopicConfig {
+    /// How long the topic keeps tombstones.
+    pub(super) delete_retention_ms: i64,
+    /// Whether tasks must delete its expired rows, because it has no retention.
+    pub(super) is_purged: bool,
+}
+
+/// Raises the size limits and retentions that are too low. Returns the settings of each store's topic.
+pub(super) async fn reconcile(context: &Context) -> Result<BTreeMap<Arc<str>, TopicConfig>, Error> {
     let (plan, mut retentions) = (context.topology.description(), BTreeMap::new());
     for (id, info) in plan.topics.iter().enumerate() {
         let (topic, is_internal) = (&*info.name, info.kind != TopicKind::External);
-        let has_store = plan.stores.iter().any(|store| store.topic == id);
-        if !is_internal && !has_store {
+        let store = plan.stores.iter().find(|store| store.topic == id);
+        if !is_internal && store.is_none() {
             continue;
         }
         let Some(configs) = describe(context, topic).await? else {
@@ -43,7 +52,10 @@ pub(super) async fn reconcile(context: &Context) -> Result<BTreeMap<Arc<str>, i6
                 "not authorized to describe a topic's configs; assuming a delete.retention.ms of at least one day \
                  and a sufficient max.message.bytes"
             );
-            retentions.insert(Arc::clone(&info.name), DEFAULT_DELETE_RETENTION_MS);
+            retentions.insert(
+                Arc::clone(&info.name),
+                TopicConfig { delete_retention_ms: DEFAULT_DELETE_RETENTION_MS, is_purged: false },
+            );
             continue;
         };
         let number = |name: &str| -> Option<i64> {
@@ -51,10 +63,19 @@ pub(super) async fn reconcile(context: &Context) -> Result<BTreeMap<Arc<str>, i6
             entry.value.as_ref()?.parse().ok()
         };
         // If a broker does not report it, a state file that is behind is never trusted.
-        retentions.insert(Arc::clone(&info.name), number(DELETE_RETENTION_MS).unwrap_or(0));
+        let delete_retention_ms = number(DELETE_RETENTION_MS).unwrap_or(0);
         if is_internal && number(MAX_MESSAGE_BYTES) < Some(max_message_bytes(context)) {
-            raise_size_limit(context, topic).await?;
+            let risk = "a record above its limit will stop its task";
+            raise(context, topic, (MAX_MESSAGE_BYTES, max_message_bytes(context)), risk).await?;
         }
+        let has_expiry = store.is_some_and(|store| store.retention_ms.is_some());
+        let is_purged = match number(RETENTION_MS).filter(|_| has_expiry) {
+            Some(current) => {
+                current < 0 || Box::pin(remove_retention(context, info, current)).await?
+            }
+            None => false,
+        };
+        retentions.insert(Arc::clone(&info.name), TopicConfig { delete_retention_ms, is_purged });
     }
     Ok(retentions)
 }
@@ -76,24 +97,50 @@ async fn describe(context: &Context, topic: &str) -> Result<Option<Vec<ConfigEnt
     }
 }
 
-async fn raise_size_limit(context: &Context, topic: &str) -> Result<(), ClientError> {
-    let (application, bytes) = (context.topology.application(), max_message_bytes(context));
-    let change = ConfigChange::Set(MAX_MESSAGE_BYTES.to_owned(), bytes.to_string());
+/// Removes a changelog's retention, unless an operator has set it or tasks cannot purge. Returns whether it did.
+async fn remove_retention(
+    context: &Context,
+    info: &TopicInfo,
+    current_ms: i64,
+) -> Result<bool, ClientError> {
+    let (application, topic) = (context.topology.application(), &*info.name);
+    let risk = "a restore can lose the windows that idle input keeps open";
+    let reason = if info.configs.contains(&(RETENTION_MS.to_owned(), current_ms.to_string())) {
+        let nothing = [(TopicPartition::new(topic, 0), 0)].into();
+        match context.client.admin().delete_records(&nothing).await {
+            Ok(_) => return raise(context, topic, (RETENTION_MS, -1), risk).await,
+            Err(error) if error.is_retriable() => return Err(error),
+            Err(error) => error.to_string(),
+        }
+    } else {
+        "it is not the default; set it to -1, and tasks delete only expired rows".to_owned()
+    };
+    tracing::warn!(
+        application,
+        topic,
+        current_ms,
+        reason,
+        "a changelog keeps its retention.ms, so {risk}"
+    );
+    Ok(false)
+}
+
+/// Returns whether the brokers accepted the value.
+async fn raise(
+    context: &Context,
+    topic: &str,
+    (name, value): (&str, i64),
+    risk: &str,
+) -> Result<bool, ClientError> {
+    let application = context.topology.application();
+    let change = ConfigChange::Set(name.to_owned(), value.to_string());
     match context.client.admin().alter_topic_configs(topic, &[change]).await {
-        Ok(()) => tracing::info!(
-            application,
-            topic,
-            bytes,
-            "raised an internal topic's max.message.bytes"
-        ),
+        Ok(()) => tracing::info!(application, topic, value, "raised an internal topic's {name}"),
         Err(error) if error.is_retriable() => return Err(error),
-        Err(error) => tracing::warn!(
-            application,
-            topic,
-            bytes,
-            %error,
-            "failed to raise an internal topic's max.message.bytes; a record above its limit will stop its task"
-        ),
+        Err(error) => {
+            tracing::warn!(application, topic, value, %error, "failed to raise an internal topic's {name}; {risk}");
+            return Ok(false);
+        }
     }
-    Ok(())
+    Ok(true)
 }

@@ -2,6 +2,8 @@
 
 mod call_keys;
 mod calls;
+mod defaults;
+mod receipts;
 mod releases;
 mod replies;
 mod rollbacks;
@@ -363,7 +365,7 @@ fn rows_keep_their_format_and_a_command_that_is_read_again_is_skipped() {
         r"\x80...\x01at=.......\x05[]",
         r".......\x03\x80...\x01ai=",
         r#"\x80...\x01ai=.......\x03{\"ok\":\"x\"}"#,
-        r"\xff=.......\x07",
+        r"\xff=.......\x07.......\x01",
     ];
     assert_eq!(run_task(&mut stores).unwrap(), (expected.map(String::from).into(), Some(5)));
     assert_eq!(run_task(&mut stores).unwrap(), (vec![], Some(5)));
@@ -373,5 +375,5 @@ fn rows_keep_their_format_and_a_command_that_is_read_again_is_skipped() {
 fn a_state_that_does_not_decode_is_left_alone() {
     let mut stores = MemoryStores::default();
     stores.put(0, b"a", Some(&[0; 9]));
-    assert_eq!(run_task(&mut stores).unwrap().0, [r"\xff=.......\x07"]);
+    assert_eq!(run_task(&mut stores).unwrap().0, [r"\xff=.......\x07.......\x01"]);
 }

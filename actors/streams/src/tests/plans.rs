@@ -187,7 +187,7 @@ fn internal_topics_have_the_settings_of_their_kind() {
     );
     assert!(
         configs("app-counts-changelog")
-            .starts_with("cleanup.policy=compact,delete retention.ms=86400020 ")
+            .starts_with("cleanup.policy=compact,delete retention.ms=86400020 retention.bytes=-1 ")
     );
     assert!(
         configs("app-by-user-repartition")

@@ -1,6 +1,6 @@
 //! Metrics of the Connect tasks that this node's worker reports.
 
-use odeon_connect::TaskMetrics;
+use odeon_connect::{TaskMetrics, copies};
 
 use super::Exposition;
 
@@ -19,7 +19,7 @@ pub(super) fn write(out: &mut Exposition, tasks: &[TaskMetrics], limit: usize) -
     };
     out.gauges(
         "odeon_connect_tasks",
-        "Connect tasks on this node that are `running`, `paused`, `failed` or `unassigned`.",
+        "Connect tasks that this node reports as `running`, `paused`, `failed` or `unassigned`.",
         ["state"],
         STATES.map(|(state, label)| ([label], count(tasks, state))),
     );
@@ -33,16 +33,17 @@ pub(super) fn write(out: &mut Exposition, tasks: &[TaskMetrics], limit: usize) -
     });
     out.gauges(
         "odeon_connector_tasks",
-        "A connector's tasks on this node, by state.",
+        "A connector's tasks that this node reports, by state.",
         ["connector", "state"],
         states,
     );
-    let local = connectors.iter().copied().flatten();
-    let local: Vec<_> =
-        (local.filter(|task| task.is_local)).map(|task| (task, task.task.to_string())).collect();
+    let assigned = connectors.iter().copied().flatten();
+    let assigned: Vec<_> = (assigned.filter(|task| task.is_assigned))
+        .map(|task| (task, task.task.to_string()))
+        .collect();
     let series = |value: fn(&TaskMetrics) -> Option<u64>| {
-        let local = local.iter();
-        local
+        assigned
+            .iter()
             .filter_map(move |(task, index)| Some(([&*task.connector, index], value(task)? as f64)))
     };
     let labels = ["connector", "task"];
@@ -69,6 +70,21 @@ pub(super) fn write(out: &mut Exposition, tasks: &[TaskMetrics], limit: usize) -
         "What a source's task reports as still to be read, in the connector's own unit. A sink's lag is its group's.",
         labels,
         series(|task| task.lag),
+    );
+    let sinks = assigned
+        .iter()
+        .filter_map(|(task, _)| copies::of_sink(&task.connector).zip(task.tables.as_ref()));
+    out.gauges(
+        "odeon_copy_last_equal_timestamp_seconds",
+        "The start of the last comparison that found a table of a database copy equal, or 0 if none has.",
+        ["copy", "table"],
+        sinks.flat_map(|(copy, tables)| {
+            tables
+                .listed
+                .iter()
+                .filter(|one| one.state != copies::TableState::Excluded)
+                .map(move |one| ([copy, &*one.table], one.last_equal_ms.unwrap_or(0) as f64 / 1e3))
+        }),
     );
     omitted
 }

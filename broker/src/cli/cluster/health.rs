@@ -17,7 +17,8 @@ use crate::cli::{ClusterArgs, Failure, diagnosis, output};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const EXIT_CODES: &str = "\
-Connectors are not checked. `odeon connector list` shows their states.
+A connector's task counts once it has been failed, without a worker, or reporting problems for 30 s.
+That includes separate workers with the nodes' group.id.
 
 Exit codes:
   0  healthy

@@ -17,7 +17,7 @@ const DEFAULT_URL: &str = "http://127.0.0.1:8083";
 /// How to reach a worker.
 #[derive(Debug, Args)]
 #[allow(rustdoc::bare_urls, reason = "the comments are the text of --help")]
-pub(super) struct ApiArgs {
+pub(in crate::cli) struct WorkerArgs {
     /// The REST API of any worker. A node prints its address when it is ready [default: ODEON_CONNECT_URL, the
     /// profile's odeon.connect.url, or http://127.0.0.1:8083].
     #[arg(long, short = 'u', value_name = "URL")]
@@ -27,6 +27,12 @@ pub(super) struct ApiArgs {
     credentials: Option<PathBuf>,
     #[command(flatten)]
     file: ConfigFileArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ApiArgs {
+    #[command(flatten)]
+    worker: WorkerArgs,
     /// How long to wait, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
@@ -34,31 +40,37 @@ pub(super) struct ApiArgs {
 }
 
 /// The route of a connector.
-pub(super) fn path(connector: &str) -> String {
+pub(in crate::cli) fn path(connector: &str) -> String {
     format!("/connectors/{}", utf8_percent_encode(connector, NON_ALPHANUMERIC))
 }
 
-pub(super) struct Api {
+pub(in crate::cli) struct Api {
     rest: RestClient,
-    pub(super) timeout: Duration,
+    pub(in crate::cli) timeout: Duration,
 }
 
 impl Api {
     pub(super) fn new(args: &ApiArgs) -> Result<Self, Failure> {
+        Self::with_timeout(&args.worker, Duration::from_secs(args.timeout))
+    }
+
+    pub(in crate::cli) fn with_timeout(
+        args: &WorkerArgs,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
         let settings = args.file.settings(Service::Connect, args.url.as_deref())?;
         let url = settings.address().unwrap_or(DEFAULT_URL);
-        let timeout = Duration::from_secs(args.timeout);
         let rest =
             RestClient::new(url, &settings.properties, args.credentials.as_deref(), timeout)?;
         Ok(Self { rest, timeout })
     }
 
-    pub(super) fn get(&self, route: &str) -> Result<Value, Failure> {
+    pub(in crate::cli) fn get(&self, route: &str) -> Result<Value, Failure> {
         self.send("GET", route, None)
     }
 
     /// Returns the body of a successful response, or null if it has none.
-    pub(super) fn send(
+    pub(in crate::cli) fn send(
         &self,
         method: &str,
         route: &str,

@@ -71,6 +71,11 @@ struct ConfigArgs {
 /// A file's content as the body of `POST /connectors`.
 fn parse(file: &Path, text: &str) -> Result<Value, Failure> {
     let invalid = |reason: String| Failure::usage(format!("{}: {reason}", file.display()));
+    if text.lines().any(|line| line.trim_start().starts_with("```")) {
+        return Err(invalid(
+            "it has a Markdown code fence (```); keep only the text inside it".to_owned(),
+        ));
+    }
     if !text.trim_start().starts_with(['{', '[']) {
         if skip_comments(text).starts_with(['{', '[']) {
             let reason = "invalid JSON: the file starts with a comment, which JSON does not allow; remove it";
@@ -218,6 +223,12 @@ mod tests {
         }
         let error = parse(Path::new("f"), "{\"a\": 1,}").unwrap_err().to_string();
         assert_eq!(error, "f: invalid JSON: trailing comma at line 1 column 9");
+    }
+
+    #[test]
+    fn markdown_fence_is_named_as_the_cause() {
+        let error = parse(Path::new("f"), "```json\n{}\n```\n").unwrap_err();
+        assert!(error.to_string().contains("Markdown code fence"), "{error}");
     }
 
     #[test]

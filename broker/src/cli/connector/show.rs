@@ -6,7 +6,7 @@ use serde_json::Value;
 pub(super) use crate::cli::printable::printable;
 use crate::cli::{Failure, output};
 
-pub(super) fn text(value: &Value) -> String {
+pub(in crate::cli) fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) => printable(text),
@@ -14,7 +14,7 @@ pub(super) fn text(value: &Value) -> String {
     }
 }
 
-pub(super) fn items(array: &Value) -> impl Iterator<Item = &Value> {
+pub(in crate::cli) fn items(array: &Value) -> impl Iterator<Item = &Value> {
     array.as_array().into_iter().flatten()
 }
 

@@ -18,11 +18,12 @@ use crate::cli::{Failure, output};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-const AFTER_FAILOVER: [&str; 5] = [
-    "Records within the lag are lost. Consumers and source connectors repeat work, but skip none.",
+const AFTER_FAILOVER: [&str; 6] = [
+    "Records within the lag are lost. Consumers and source connectors resume at earlier positions, and repeat work.",
     "A stopped topic lacks what applications wrote to it later, and they may not repeat that work.",
     "A transaction can be committed in one partition and aborted in another.",
     "Exactly-once applications may count twice. Delete the state directories of Kafka Streams before starting it.",
+    "Durable actors and odeon-streams stop if their state is torn. Start them, then run `odeon actor accept NAME`.",
     "Keep applications away from the source if it returns.",
 ];
 

@@ -35,7 +35,7 @@ const REJECTED: &str = "rejected by the target (see --skip-rejected)";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct RedriveArgs {
-    /// The dead letter topic of durable actors, a Streams application, a typed consumer, a pool or a queue.
+    /// The dead letter topic of durable actors, a Streams application, a typed consumer, a pool, a queue or a sink.
     #[arg(value_name = "TOPIC")]
     name: String,
     /// Only the letters with this key.

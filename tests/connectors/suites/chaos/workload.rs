@@ -7,23 +7,23 @@ use crate::harness::{
     installed, merged, run,
 };
 
-pub(super) struct Table {
-    pub(super) name: &'static str,
+pub(crate) struct Table {
+    pub(crate) name: &'static str,
     /// The columns that are compared. The first is the primary key, an integer.
-    pub(super) columns: &'static [&'static str],
+    pub(crate) columns: &'static [&'static str],
 }
 
-pub(super) struct Workload {
+pub(crate) struct Workload {
     /// Writes until it is killed.
-    pub(super) writer: Process,
-    pub(super) database: SourceDatabase,
-    pub(super) tables: &'static [Table],
+    pub(crate) writer: Process,
+    pub(crate) database: SourceDatabase,
+    pub(crate) tables: &'static [Table],
     /// A lower bound of what the server sends for a snapshot.
-    pub(super) snapshot_bytes: u64,
+    pub(crate) snapshot_bytes: u64,
 }
 
 impl Workload {
-    pub(super) async fn pgbench(rows: u64, rate: u64) -> Self {
+    pub(crate) async fn pgbench(rows: u64, rate: u64) -> Self {
         let server = Postgres::start().await;
         run(server.client("pgbench").args(["--initialize", "--quiet", "--no-vacuum"]));
         let trim = format!("DELETE FROM pgbench_accounts WHERE aid > {rows}");
@@ -55,7 +55,7 @@ impl Workload {
         }
     }
 
-    pub(super) async fn sysbench(rows: u64, rate: u64) -> Self {
+    pub(crate) async fn sysbench(rows: u64, rate: u64) -> Self {
         let server = MySql::start(Flavor::MySql).await;
         let scripts = installed("sysbench/usr/share/sysbench");
         let mut writer =
@@ -75,7 +75,7 @@ impl Workload {
     }
 
     /// Kills the database and starts it again. The writer does not reconnect, so it is restarted too.
-    pub(super) async fn restart_database(&mut self) {
+    pub(crate) async fn restart_database(&mut self) {
         match &mut self.database {
             SourceDatabase::Postgres(server) => server.restart().await,
             SourceDatabase::MySql(server) => server.restart().await,
@@ -84,18 +84,18 @@ impl Workload {
     }
 
     /// The compared columns of `table`, read from the table `name`.
-    pub(super) async fn rows(&self, table: &Table, name: &str) -> Result<Rows, String> {
+    pub(crate) async fn rows(&self, table: &Table, name: &str) -> Result<Rows, String> {
         let query = format!("SELECT {} FROM {name} ORDER BY 1", table.columns.join(", "));
         let rows = self.database.session(USER).await.try_sql(&query).await;
         rows.map_err(|failure| failure.message)
     }
 
-    pub(super) fn topic(&self, table: &Table) -> String {
+    pub(crate) fn topic(&self, table: &Table) -> String {
         format!("bench.{}", self.database.qualified(table.name))
     }
 
     /// The source's configuration, which connects to `port`.
-    pub(super) fn source(&self, port: u16) -> Value {
+    pub(crate) fn source(&self, port: u16) -> Value {
         let tables: Vec<_> =
             self.tables.iter().map(|table| self.database.qualified(table.name)).collect();
         merged(self.database.source("bench", port), json!({"table.include.list": tables.join(",")}))
@@ -103,7 +103,7 @@ impl Workload {
 
     /// The SQL sink's configuration, which copies each table to `copy_TABLE` on the same server. One database has
     /// Confluent's keys, and the other Debezium's.
-    pub(super) fn sql_sink(&self) -> Value {
+    pub(crate) fn sql_sink(&self) -> Value {
         let common = json!({
             "connection.password": PASSWORD,
             "insert.mode": "upsert",

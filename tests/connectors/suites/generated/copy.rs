@@ -163,6 +163,29 @@ impl Contents {
         }
         Ok(Self { types, rows })
     }
+
+    /// Describes the first difference from `copy` in this table's columns, without the exceptions for the SQL sink.
+    pub(super) fn compare(&self, copy: &Self) -> Result<(), String> {
+        if !self.rows.keys().eq(copy.rows.keys()) {
+            return Err(format!(
+                "the ids are {:?} instead of {:?}",
+                copy.rows.keys(),
+                self.rows.keys()
+            ));
+        }
+        for (id, row) in &self.rows {
+            for (name, kind) in &self.types {
+                let (expected, found) =
+                    (&row[name], copy.rows[id].get(name).map_or("no column", String::as_str));
+                if !is_same(kind, expected, found) {
+                    return Err(format!(
+                        "row {id} has {found:.200} instead of {expected:.200} in {name} {kind}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Whether two texts are the same value of the source's type `kind`. Only the notation may differ.

@@ -42,7 +42,7 @@ impl Odeon {
         Self::start_binary(&Self::binary(), count, settings).await
     }
 
-    /// One node of release 0.1.0, which `ODEON_RELEASED_BINARY` names.
+    /// One node of the release that `ODEON_RELEASED_BINARY` names.
     pub(crate) async fn start_released() -> Self {
         let binary = std::env::var("ODEON_RELEASED_BINARY");
         Self::start_binary(&binary.expect("ODEON_RELEASED_BINARY is not set"), 1, &[]).await

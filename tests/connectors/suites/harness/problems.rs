@@ -50,6 +50,14 @@ impl Odeon {
         .await;
     }
 
+    /// Whether a capture source has committed that a topic may lack changes. Its status shows that only later.
+    pub(crate) async fn has_stored_report(&self, name: &str) -> bool {
+        let offsets = self.offsets(name).await;
+        offsets
+            .iter()
+            .any(|one| one["offset"]["incomplete"].as_str().is_some_and(|list| list != "[]"))
+    }
+
     /// Waits for a line of the log that contains `part`, and returns it.
     pub(crate) async fn wait_logged(&self, part: &str) -> String {
         wait_for(part, async || {

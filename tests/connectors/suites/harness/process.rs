@@ -192,6 +192,10 @@ impl Process {
         String::from_utf8_lossy(&fs::read(self.logs.file("log")).unwrap_or_default()).into_owned()
     }
 
+    pub(super) fn log_file(&self) -> String {
+        self.logs.file("log")
+    }
+
     fn proc_file(&self, name: &str) -> String {
         fs::read_to_string(format!("/proc/{}/{name}", self.pid())).unwrap_or_default()
     }

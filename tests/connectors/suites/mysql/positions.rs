@@ -1,6 +1,7 @@
 //! Stored positions: outages, gaps, failover and migration.
 
 use super::*;
+use crate::postgres::assert_contains;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int)";
 
@@ -305,5 +306,42 @@ async fn a_replica_must_log_what_it_applies_and_is_waited_for() {
         pipeline.db.sql("INSERT INTO t VALUES (2, 0)").await;
         pipeline.catch_up().await;
         assert_eq!(ids(&pipeline).await, [1, 2]);
+    }
+}
+
+async fn galera_node(gtid_mode: &str) -> MySql {
+    let provider = format!("--wsrep-provider={}", installed("mariadb/usr/lib/libgalera_smm.so"));
+    let args = format!(
+        "--server-id=7 --log-slave-updates --wsrep-on --wsrep-gtid-mode={gtid_mode} --wsrep-cluster-address=gcomm://
+        --wsrep-node-address=127.0.0.1 --wsrep-provider-options=gcache.size=4M;gmcast.listen_addr=tcp://127.0.0.1:{}",
+        free_port()
+    );
+    let args = Vec::from_iter(args.split_whitespace().chain([provider.as_str()]));
+    MySql::start_with(Flavor::MariaDb, &args, None).await
+}
+
+/// Joining a node needs tools for the state transfer, so two separate nodes run the same transactions instead.
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn the_task_moves_between_galera_nodes_only_if_they_share_gtids_and_can_always_return() {
+    for gtid_mode in ["ON", "OFF"] {
+        let (peer, db) = (galera_node(gtid_mode).await, galera_node(gtid_mode).await);
+        let pipeline = Pipeline { db, odeon: Odeon::start().await };
+        let (db, odeon) = (&pipeline.db, &pipeline.odeon);
+        db.sql("FLUSH LOCAL BINARY LOGS").await;
+        tokio::join!(db.sql(TABLE), peer.sql(TABLE));
+        pipeline.capture(json!({})).await;
+        for (id, node) in [(1, db), (2, &peer), (3, db)] {
+            odeon.stop_connector(NAME).await;
+            let insert = format!("INSERT INTO t VALUES ({id}, 0)");
+            tokio::join!(db.sql(&insert), peer.sql(&insert));
+            odeon.create(NAME, config(node, json!({}))).await;
+            odeon.resume_connector(NAME).await;
+            match (gtid_mode, id) {
+                ("OFF", 2) => assert_contains(&odeon.wait_fatal(NAME).await, "only that node"),
+                _ => drop(odeon.consume(&format!("{NAME}.test.t"), id).await),
+            }
+        }
+        assert_eq!(ids(&pipeline).await, [1, 2, 3]);
     }
 }

@@ -81,6 +81,7 @@ async fn every_row_is_read_once_with_any_key_and_a_grant_on_the_parent() {
     assert_eq!(last["after"], json!({"k": "c", "n": 5}));
 
     database.sql("alter table k0 rename k to renamed").await;
+    odeon.wait_reported("pg", "public.k0 may lack").await;
     signal(&odeon, json!({"data-collections": ["public.k0"]})).await;
     assert_eq!(odeon.consume("pg.public.k0", 21).await[20].key, json!({"renamed": "c", "n": 5}));
 }

@@ -11,7 +11,7 @@ const LOG_END: &str = "select pg_current_wal_insert_lsn()";
 async fn the_slot_advances_with_other_writes_but_never_past_uncommitted_records() {
     let (database, odeon) =
         start(&format!("{TABLE}; create table other (id int primary key)")).await;
-    let only_t = json!({"table.include.list": "public.t"});
+    let only_t = json!({"table.include.list": "public.t", "errors.tolerance": "none"});
     odeon.create("pg", config(database.port, only_t.clone())).await;
     wait_streaming(&database, 1).await;
     for (name, write) in

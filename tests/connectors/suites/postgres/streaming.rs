@@ -157,7 +157,7 @@ async fn a_row_over_the_limit_is_a_bad_record_only_in_a_captured_table() {
         "create table t (id int primary key, note text); create table other (like t including all)",
     )
     .await;
-    let only_t = json!({"table.include.list": "public.t"});
+    let only_t = json!({"table.include.list": "public.t", "errors.tolerance": "none"});
     odeon.create("pg", config(database.port, only_t.clone())).await;
     wait_streaming(&database, 1).await;
     let inserts = "insert into other values (1, repeat('x', 34000000)); insert into t values (1);
@@ -172,6 +172,13 @@ async fn a_row_over_the_limit_is_a_bad_record_only_in_a_captured_table() {
         ["c {id:1,note:null}", "c {id:3,note:null}"]
     );
     odeon.wait_reported("pg", "first for topic pg.public.t").await;
+
+    stop(&database, &odeon).await;
+    odeon.create("pg", config(database.port, json!({"table.include.list": "public.t"}))).await;
+    odeon.resume_connector("pg").await;
+    database.sql("insert into t select 4, note from other; insert into t values (5)").await;
+    odeon.wait_reported("pg", "the limit is 33554432").await;
+    assert_eq!(summary(&odeon.consume("pg.public.t", 3).await)[2], "c {id:5,note:null}");
 }
 
 #[tokio::test]

@@ -1,10 +1,14 @@
 //! Three capture connectors are upgraded: between two transactions, inside one, and inside a snapshot.
 
 use std::ops::Range;
+use std::process::Command;
 
 use serde_json::json;
 
-use crate::harness::{Flavor, MySql, Odeon, Postgres, Proxy, SourceDatabase, merged};
+use crate::harness::{
+    Event, Flavor, MySql, Odeon, PASSWORD, Postgres, Proxy, SourceDatabase, USER, merged, run,
+    wait_until,
+};
 
 /// The rows of the snapshot and of the large transaction, which fill six batches.
 const ROWS: u64 = 200;
@@ -92,7 +96,15 @@ async fn check(database: SourceDatabase) {
         let rows =
             (0..ROWS).map(|id| json!([if id < snapshot_rows(name) { "r" } else { "c" }, id]));
         let expected = Vec::from_iter(rows.chain([json!(["u", 0]), json!(["c", ROWS])]));
-        let events = odeon.consume(&topic(name), expected.len()).await;
+        // The renamed column may cause a snapshot.
+        let is_counted = |event: &Event| {
+            name != "idle" || event.value["payload"]["source"]["snapshot"] != "incremental"
+        };
+        let has_all = |events: &[Event]| {
+            events.iter().filter(|event| is_counted(event)).count() >= expected.len()
+        };
+        let mut events = odeon.consume_until(&topic(name), has_all).await;
+        events.retain(is_counted);
         let changes = Vec::from_iter(events.iter().map(|event| &event.value["payload"]));
         let found = Vec::from_iter(
             changes.iter().map(|change| json!([change["op"], change["after"]["id"]])),
@@ -105,6 +117,8 @@ async fn check(database: SourceDatabase) {
         if name == "idle" {
             assert_eq!(changes[2]["after"]["first_name"], 7);
             assert_eq!(changes[ROWS as usize]["after"]["second_name"], 7);
+        } else {
+            assert_no_problem(&odeon, name).await;
         }
     }
 }
@@ -132,8 +146,79 @@ async fn postgres_keeps_its_publication_topics_and_schemas() {
     assert_eq!(events[0].raw.key, events[1].raw.key);
     assert_eq!(events[0].value["schema"], events[1].value["schema"]);
     assert_eq!(events[1].value["payload"]["after"]["total"], 50);
-    assert_eq!(odeon.consume("pg.public.later", 1).await[0].value["payload"]["op"], "c");
+    // If the release has published a list of tables, a snapshot reads the new one.
+    let is_listed = database.sql("SELECT puballtables FROM pg_publication").await == [["f"]];
+    let later = odeon.consume("pg.public.later", 1).await;
+    assert_eq!(later[0].value["payload"]["op"], if is_listed { "r" } else { "c" });
     assert_eq!(database.sql(publications).await, released);
     let offsets = odeon.offsets("pg").await;
     assert!(offsets.iter().any(|stored| stored["offset"]["timeline"] == 1), "{offsets:?}");
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn pipelines_resume_without_a_gap_or_a_problem() {
+    let (postgres, mysql) = tokio::join!(Postgres::start(), MySql::start(Flavor::MySql));
+    Box::pin(check_pipeline(postgres.jdbc_url(), SourceDatabase::Postgres(postgres))).await;
+    Box::pin(check_pipeline(mysql.jdbc_url(), SourceDatabase::MySql(mysql))).await;
+}
+
+/// The snapshot has expired after the sink has read it, as in any pipeline that is older than its retention.
+async fn check_pipeline(url: String, database: SourceDatabase) {
+    let (mut odeon, table) = (Odeon::start_released().await, database.qualified("orders"));
+    let topic = format!("source.{table}");
+    database.sql("CREATE TABLE orders (id int PRIMARY KEY, n int DEFAULT 7); INSERT INTO orders VALUES (0, 0)").await;
+    let source =
+        merged(database.source("source", database.port()), json!({"table.include.list": table}));
+    odeon.create("source", source).await;
+    odeon.consume(&topic, 1).await;
+    let sink = json!({
+        "connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector",
+        "topics": topic,
+        "connection.url": url,
+        "connection.username": USER,
+        "connection.password": PASSWORD,
+        "collection.name.format": "copied",
+        "insert.mode": "upsert",
+        "primary.key.mode": "record_key",
+        "schema.evolution": "basic",
+    });
+    odeon.create("sink", sink).await;
+    let mut session = database.session(USER).await;
+    // The third start reads what the current binary has stored.
+    for start in 1..=3 {
+        session.sql(&format!("INSERT INTO orders VALUES ({start}, 0)")).await;
+        if start > 1 {
+            odeon.upgrade().await;
+        }
+        let expected = session.sql("SELECT id, n FROM orders ORDER BY id").await;
+        wait_until("an equal copy", async || {
+            session
+                .try_sql("SELECT id, n FROM copied ORDER BY id")
+                .await
+                .is_ok_and(|rows| rows == expected)
+        })
+        .await;
+        odeon.wait_caught_up("sink").await;
+        assert_no_problem(&odeon, "source").await;
+        assert_no_problem(&odeon, "sink").await;
+        let expire = [
+            "topic",
+            "delete-records",
+            &topic,
+            "--before",
+            "1",
+            "--execute",
+            "-b",
+            &odeon.bootstrap,
+        ];
+        run(Command::new(Odeon::binary()).args(expire));
+        odeon.nodes[0].kill();
+    }
+}
+
+async fn assert_no_problem(odeon: &Odeon, name: &str) {
+    odeon.wait_state(name, "RUNNING").await;
+    let problems = odeon.task_problems(name).await;
+    assert!(problems.is_empty(), "{name}: {problems:?}");
 }

@@ -83,7 +83,8 @@ impl Server {
             Self::MariaDb => (
                 "mariadb",
                 debian,
-                "mariadb-server mariadb-server-core mariadb-client-core libmariadb3 libaio1 libnuma1 liburing2",
+                "mariadb-server mariadb-server-core mariadb-client-core libmariadb3 libaio1 libnuma1 liburing2 \
+                 galera-4",
             ),
             Self::Sysbench => (
                 "sysbench",

@@ -120,9 +120,9 @@ fn temporal(text: &str) -> Option<Data> {
         LazyLock::new(|| [Schema::date(), Schema::time(), Schema::timestamp()].map(Arc::new));
     let [date, time, timestamp] = &*SCHEMAS;
     let (schema, value) = match text.len() {
-        10 => (date, Value::Date(i32::try_from(ISO_DATE.parse(text)? / DAY_MS).ok()?)),
-        13 => (time, Value::Time(i32::try_from(ISO_TIME.parse(text)?).ok()?)),
-        24 => (timestamp, Value::Timestamp(ISO_TIMESTAMP.parse(text)?)),
+        10 => (date, Value::Date(i32::try_from(ISO_DATE.parse(text).ok()? / DAY_MS).ok()?)),
+        13 => (time, Value::Time(i32::try_from(ISO_TIME.parse(text).ok()?).ok()?)),
+        24 => (timestamp, Value::Timestamp(ISO_TIMESTAMP.parse(text).ok()?)),
         _ => return None,
     };
     (text::scalar(&value) == text).then(|| Data::new(Arc::clone(schema), value))

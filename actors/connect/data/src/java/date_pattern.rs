@@ -1,6 +1,7 @@
 //! The patterns of Java's `SimpleDateFormat`, in UTC and the US locale.
 //!
-//! Parsing is as lenient as Java's: fields roll over and trailing text is ignored.
+//! As in Java, trailing text is ignored. Unlike there, fields do not roll over, and more than three digits of `S` are a
+//! fraction of a second.
 
 use std::fmt::Write;
 
@@ -134,6 +135,10 @@ impl DatePattern {
                 'h' => (hour + 11) % 12 + 1,
                 'm' => time / 60_000 % 60,
                 's' => time / 1000 % 60,
+                _ if count > 3 => {
+                    let _ = write!(out, "{:0<count$}", format!("{:03}", time % 1000));
+                    continue;
+                }
                 _ => time % 1000,
             };
             let _ = write!(out, "{number:0count$}");
@@ -157,8 +162,13 @@ impl DatePattern {
         }
     }
 
-    /// Returns milliseconds since the epoch, or `None` if the text does not match.
-    pub(crate) fn parse(&self, text: &str) -> Option<i64> {
+    /// Returns milliseconds since the epoch, or how the text fails the pattern.
+    pub(crate) fn parse(&self, text: &str) -> Result<i64, &'static str> {
+        let fields = self.fields(text).ok_or("does not match")?;
+        fields.timestamp_ms().ok_or("has a field that is out of range for")
+    }
+
+    fn fields(&self, text: &str) -> Option<Fields> {
         let mut input = Input(text);
         let mut fields = Fields::default();
         for (index, token) in self.tokens.iter().enumerate() {
@@ -171,7 +181,7 @@ impl DatePattern {
                 }
             }
         }
-        fields.timestamp_ms()
+        Some(fields)
     }
 }
 
@@ -224,7 +234,8 @@ impl Fields {
             _ => {
                 let before = input.0.len();
                 let number = input.number(if adjacent { count } else { usize::MAX })?;
-                let two_digits = number >= 0 && before - input.0.len() == 2;
+                let digits = before - input.0.len();
+                let two_digits = number >= 0 && digits == 2;
                 match letter {
                     'y' if count <= 2 && two_digits => self.year = Some(1950 + (number + 50) % 100),
                     'y' => self.year = Some(number),
@@ -237,6 +248,9 @@ impl Fields {
                     'h' => self.hour_of_half_day = if number == 12 { 0 } else { number },
                     'm' => self.minute = number,
                     's' => self.second = number,
+                    'S' if count.max(digits) > 3 && number >= 0 => {
+                        self.millisecond = number * 1000 / 10_i64.checked_pow(digits as u32)?;
+                    }
                     'S' => self.millisecond = number,
                     'u' => {}
                     _ => return None,
@@ -255,6 +269,20 @@ impl Fields {
         };
         let hour =
             self.hour_of_day.unwrap_or(self.hour_of_half_day + 12 * i64::from(self.afternoon));
+        let (first, months) = if self.day_of_year.is_some() { (0, 12) } else { (self.month, 1) };
+        let days = first_of_month(year, first)..first_of_month(year, first + months);
+        // ISO 8601 allows 24:00:00 and leap seconds.
+        let hours = 24 + i64::from((self.minute, self.second, self.millisecond) == (0, 0, 0));
+        let limits = [
+            (self.month, 12),
+            (hour, hours),
+            (self.minute, 60),
+            (self.second, 61),
+            (self.millisecond, 1000),
+        ];
+        if !days.contains(&day) || limits.iter().any(|(value, end)| !(0..*end).contains(value)) {
+            return None;
+        }
         let seconds = (hour * 60 + self.minute - self.offset_minutes) * 60 + self.second;
         day.checked_mul(DAY_MS)?.checked_add(seconds * 1000 + self.millisecond)
     }
@@ -323,5 +351,36 @@ impl Input<'_> {
         }
         let minutes = if count == 1 { 0 } else { self.digits(2, 60)? };
         Some(sign * (hours * 60 + minutes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn more_than_three_digits_are_a_fraction_of_a_second() {
+        let [millis, micros] = ["s.SSS", "s.SSSSSS"].map(|it| DatePattern::new(it).unwrap());
+        assert_eq!(
+            ["1.123456", "1.000999", "1.5"].map(|it| micros.parse(it)),
+            [1123, 1000, 1500].map(Ok)
+        );
+        assert_eq!(millis.parse("1.123456789"), Ok(1123));
+        assert_eq!(micros.format(1012), "1.012000");
+    }
+
+    #[test]
+    fn fields_do_not_roll_over() {
+        let pattern = DatePattern::new("y-M-d H:m").unwrap();
+        for text in [
+            "2024-13-01 0:0",
+            "2023-02-29 0:0",
+            "0000-00-00 0:0",
+            "2024-01-01 24:1",
+            "2024-01-01 1:60",
+        ] {
+            assert!(pattern.parse(text).unwrap_err().contains("out of range"), "{text}");
+        }
+        assert_eq!(pattern.parse("2024-02-29 24:0"), Ok(1_709_251_200_000));
     }
 }

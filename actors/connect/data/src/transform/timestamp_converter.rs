@@ -207,8 +207,8 @@ impl Conversion {
             return Err(DataError::new(reason));
         }
         let mismatch =
-            || format!("the string does not match the format {}", quoted(&self.settings.format));
-        self.pattern()?.parse(text).ok_or_else(|| DataError::new(mismatch()))
+            |how| format!("the string {how} the format {}", quoted(&self.settings.format));
+        self.pattern()?.parse(text).map_err(|how| DataError::new(mismatch(how)))
     }
 }
 

@@ -140,9 +140,9 @@ fn check_detected(
     index: usize,
 ) -> Result<(), String> {
     let (line, data) = (rows[index].lines.start + 1, &rows[index + 1..]);
-    if titles::looks_like_data(&rows[index].cells) {
+    if titles::looks_like_data(&rows[index].cells, data) {
         return Err(format!(
-            "line {line} should be the header, but has numbers or dates; {ADVICE}"
+            "line {line} should be the header, but has numbers or dates, or resembles the rows below it; {ADVICE}"
         ));
     }
     if data.len() > 2 && titles::names_numbers(data) {

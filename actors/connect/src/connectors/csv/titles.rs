@@ -67,27 +67,45 @@ fn is_year(cell: &Text) -> bool {
     cell.parse().is_ok_and(|it: u32| (1900..=2100).contains(&it))
 }
 
-/// Years, and numbers beside mostly names, are usual in a header. Fractions and leading numbers are not.
-pub(super) fn looks_like_data(cells: &[Text]) -> bool {
+/// Years, and numbers beside mostly names, are usual in a header. Fractions and leading numbers are not, nor are cells
+/// that resemble the `data` below them.
+pub(super) fn looks_like_data(cells: &[Text], data: &[Row]) -> bool {
+    let below = data.iter().filter(|row| row.cells != cells);
+    let mut pairs = below.flat_map(|row| cells.iter().zip(&row.cells));
     let is_fraction = |cell: &Text| {
         let parts = cell.split_once(['.', ',']);
         is_number(cell) && parts.is_some_and(|(_, rest)| rest.parse::<u64>().is_ok())
     };
     cells.first().is_some_and(|first| is_number(first) && !is_year(first))
         || cells.iter().any(is_fraction)
+        || (!has_numeric_column(cells, data) && pairs.any(|(cell, below)| resembles(cell, below)))
+}
+
+/// Whether two cells are both e-mail addresses, or differ only in their digits, as `A-1` and `A-25` do.
+fn resembles(cell: &Text, other: &Text) -> bool {
+    let shape = |it: &Text| {
+        let mut shape =
+            Vec::from_iter(it.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }));
+        shape.dedup_by(|a, b| (*a, *b) == (b'0', b'0'));
+        shape.contains(&b'0').then_some(shape)
+    };
+    let is_address = |it: &Text| it.split_once('@').is_some_and(|(_, host)| host.contains('.'));
+    (is_address(cell) && is_address(other))
+        || (!is_year(cell) && shape(cell).is_some_and(|it| Some(it) == shape(other)))
 }
 
 /// Whether the first row has no number, and has text in a column that otherwise holds only numbers.
 pub(super) fn names_numbers(rows: &[Row]) -> bool {
-    let [first, rest @ ..] = rows else {
-        return false;
-    };
-    let is_numeric = |column: usize| {
-        let cells = rest.iter().filter_map(|row| row.cells.get(column));
+    rows.split_first().is_some_and(|(first, data)| {
+        !first.cells.iter().any(is_number) && has_numeric_column(&first.cells, data)
+    })
+}
+
+/// Whether one of the `names` is text above a column of numbers.
+fn has_numeric_column(names: &[Text], data: &[Row]) -> bool {
+    names.iter().enumerate().any(|(column, name)| {
+        let cells = data.iter().filter_map(|row| row.cells.get(column));
         let mut cells = cells.filter(|cell| !cell.is_empty()).peekable();
-        cells.peek().is_some() && cells.all(is_number)
-    };
-    let mut names = first.cells.iter().enumerate();
-    !first.cells.iter().any(is_number)
-        && names.any(|(column, name)| !name.is_empty() && is_numeric(column))
+        !name.is_empty() && !is_number(name) && cells.peek().is_some() && cells.all(is_number)
+    })
 }

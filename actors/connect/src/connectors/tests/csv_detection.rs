@@ -28,6 +28,9 @@ fn ambiguous_layout_is_rejected_with_the_setting_that_resolves_it() {
         ("a,b,,\nc,d,e,f\ng,h,i,j\n", header, 2),
         ("a,b,,\nc,1,,\nd,2,,\n,,,\ne,f,g,h\n1,2,3,4\n", header, 4),
         ("Item,,Stock\nid,name,n\n1,a,2\n3,b,4\n", ("csv.header.line", "2"), 2),
+        ("bolt,5,2024-01-02\nnut,17,2024-01-03\n", ("csv.columns", "a,b,c"), 2),
+        ("A-1,bolt\nA-25,nut\n", ("csv.columns", "a,b"), 2),
+        ("ann,a@example.com\nbob,b@example.org\n", ("csv.columns", "a,b"), 2),
         ("name,a|b\nann,red|green\n", delimiter, 1),
     ] {
         let (values, rejections) = read(file, &[CSV]);
@@ -36,6 +39,12 @@ fn ambiguous_layout_is_rejected_with_the_setting_that_resolves_it() {
         let (values, rejections) = read(file, &[CSV, setting]);
         assert_eq!((values.len(), rejections), (rows, vec![]), "{file}");
     }
+}
+
+#[test]
+fn months_above_negative_numbers_are_a_header() {
+    let (values, rejections) = read("city,2024-01\nOslo,-5\nRome,n/a\n", &[CSV]);
+    assert_eq!((values.len(), rejections), (2, vec![]));
 }
 
 #[test]

@@ -120,13 +120,48 @@ fn idle_files_complete_csv_rows_and_whole_json_but_not_lines() {
         ("csv", "a,b\n1,2\n3,4", 2),
     ] {
         let mut fixture = Fixture::new();
-        fixture.append("a.log", text);
-        let file = File::options().append(true).open(fixture.path("a.log"));
-        let long_ago = UNIX_EPOCH + Duration::from_secs(1);
-        file.unwrap().set_modified(long_ago).unwrap();
+        idle_file(&fixture, text);
         assert_eq!(fixture.run(&[("format", format)]).len(), expected, "{text}");
         assert_eq!(fixture.rejections, NONE);
     }
+}
+
+/// Writes a file that is idle. Returns its writer.
+fn idle_file(fixture: &Fixture, text: &str) -> File {
+    fixture.append("a.log", text);
+    let file = File::options().append(true).open(fixture.path("a.log")).unwrap();
+    file.set_modified(UNIX_EPOCH + Duration::from_secs(1)).unwrap();
+    file
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn waiting_csv_file_is_a_problem_until_its_remedy_is_set() {
+    for (text, remedy, rows) in [
+        ("a,b\n1,2\n3,4", ("complete.after.ms", "0"), 1),
+        ("a,b\n", ("csv.columns", "x,y"), 1),
+        ("a,b\n", ("csv.header.line", "1"), 0),
+    ] {
+        let mut fixture = Fixture::new();
+        let _writer = idle_file(&fixture, text);
+        let mut source = fixture.file_source(&[("format", "csv")]);
+        fixture.drain(&mut source);
+        assert!(source.problems()[0].contains(remedy.0), "{text}");
+        let mut source = fixture.file_source(&[("format", "csv"), remedy]);
+        assert_eq!((fixture.drain(&mut source).len(), source.problems()), (rows, vec![]));
+    }
+}
+
+#[test]
+fn csv_row_that_continues_after_it_was_sent_is_rejected() {
+    let (mut fixture, csv) = (Fixture::new(), ("format", "csv"));
+    fixture.append("a.log", "a\nx");
+    assert_eq!(fixture.run(&[csv, ("complete.after.ms", "0")]), [r#"{"a":"x"}"#]);
+    idle_file(&fixture, "y\n");
+    assert_eq!(fixture.run(&[csv]), NONE);
+    assert!(fixture.rejections[0].contains("line 2: the row continues"));
+    fixture.positions.clear();
+    assert_eq!(fixture.run(&[csv, ("complete.after.ms", "60000")]), [r#"{"a":"xy"}"#]);
 }
 
 #[test]

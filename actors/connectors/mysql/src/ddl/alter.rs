@@ -1,9 +1,10 @@
 //! The clauses of `ALTER TABLE`, and their effect on a table.
 
+use super::Session;
 use super::column::{self, ColumnClause, Place};
 use super::create::{self, Item, MAX_COLUMNS};
 use super::tokens::Cursor;
-use crate::table::{Column, Literal, Table, TableName, same_name};
+use crate::table::{Column, Kind, Literal, Table, TableName, same_name};
 
 #[derive(Debug, Clone, PartialEq)]
 enum Clause {
@@ -80,13 +81,16 @@ pub(crate) struct Alteration {
     clauses: Vec<(Clause, bool)>,
     /// Whether a clause could not be read, so that the result is unknown.
     is_incomplete: bool,
+    /// Whether the statement would have failed at a NULL in a column that becomes `NOT NULL`.
+    is_strict: bool,
     pub(crate) new_name: Option<TableName>,
     pub(crate) movement: Option<RowMovement>,
 }
 
 impl Alteration {
     pub(super) fn parse(cursor: Cursor<'_>) -> Self {
-        let mut alteration = Self::default();
+        let mut alteration =
+            Self { is_strict: cursor.session.has(Session::STRICT), ..Self::default() };
         // No comma separates `PARTITION BY` from the last clause, and the commas after these words separate names.
         for clause in cursor.before(&["PARTITION BY", "ORDER BY"]).items() {
             alteration.movement = RowMovement::parse(clause);
@@ -116,6 +120,33 @@ impl Alteration {
             )
         };
         self.is_incomplete || !self.clauses.iter().all(|(clause, _)| is_neutral(clause))
+    }
+
+    /// Whether the rows of `old` may get a new value in a column that `is_included`.
+    pub(crate) fn changes_values(&self, old: &Table, is_included: impl Fn(&str) -> bool) -> bool {
+        let changes = |(clause, is_optional): &(Clause, bool)| match clause {
+            Clause::Add(Item::Column(new)) if is_included(&new.column.name) => {
+                match old.column(&new.column.name) {
+                    Some(_) => !is_optional,
+                    None => {
+                        new.has_default
+                            || new.is_generated
+                            || new.is_primary_key
+                            || !new.column.nullable
+                    }
+                }
+            }
+            Clause::Replace(from, new) if is_included(&new.column.name) => {
+                new.is_generated
+                    || !old
+                        .column(from)
+                        .is_some_and(|old| keeps_values(old, &new.column, self.is_strict))
+            }
+            Clause::RenameColumn(_, to) => is_included(to),
+            Clause::ConvertCharset(name) => name != "utf8mb4",
+            _ => false,
+        };
+        self.is_incomplete || self.clauses.iter().any(changes)
     }
 
     /// The table before the change, or `None` if the change has overwritten something that events depend on.
@@ -304,6 +335,20 @@ impl Alteration {
             });
         }
     }
+}
+
+/// Whether a redefined column has its old name and values. Outside strict mode, the server changes what does not fit.
+fn keeps_values(old: &Column, new: &Column, is_strict: bool) -> bool {
+    let fits = match (old.kind(), new.kind()) {
+        (Some(Kind::Integer(from)), Some(Kind::Integer(to))) => from <= to,
+        (Some(Kind::VarChar), Some(Kind::VarChar)) => old.length <= new.length,
+        _ => (&old.type_name, old.length, old.scale) == (&new.type_name, new.length, new.scale),
+    };
+    fits && (&old.name, old.unsigned) == (&new.name, new.unsigned)
+        && (is_strict || new.nullable || !old.nullable)
+        && (old.auto_increment || !new.auto_increment)
+        && new.labels.starts_with(&old.labels)
+        && (new.charset == old.charset || matches!(new.charset.as_deref(), None | Some("utf8mb4")))
 }
 
 /// Adds or moves a column.

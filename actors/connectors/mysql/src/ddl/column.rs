@@ -18,6 +18,9 @@ pub(super) struct ColumnClause {
     pub(super) column: Column,
     pub(super) is_primary_key: bool,
     pub(super) is_unique: bool,
+    /// Whether it has a default other than NULL, which may be an expression.
+    pub(super) has_default: bool,
+    pub(super) is_generated: bool,
     pub(super) place: Option<Place>,
 }
 
@@ -213,6 +216,9 @@ impl ColumnClause {
             column.on_update |= literal(cursor) == Some(Literal::Now);
         } else if cursor.eat("DEFAULT") {
             column.default = literal(cursor);
+            self.has_default = true;
+        } else if cursor.eat("AS") {
+            self.is_generated = true;
         } else if cursor.eat_any(&["UNIQUE KEY", "UNIQUE"]) {
             self.is_unique = true;
         } else if cursor.eat_any(&["PRIMARY KEY", "KEY"]) {

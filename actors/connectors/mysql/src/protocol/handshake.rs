@@ -66,7 +66,7 @@ fn greeting(packet: &[u8]) -> Result<(u32, Challenge)> {
     let mut reader = Reader::new(packet);
     match reader.byte()? {
         10 => {}
-        ERROR => return Err(Failure::of_packet(packet).into()),
+        ERROR => return Err(ConnectError::retriable(Failure::of_packet(packet).error)),
         _ => {
             return Err(ConnectError::fatal("the server does not speak MySQL's protocol"));
         }
@@ -99,7 +99,8 @@ async fn authenticate(
         let packet = packets.message().await?;
         let reply = match &packet[..] {
             [OK, ..] => return Ok(()),
-            [ERROR, ..] => return Err(Failure::of_packet(&packet).into()),
+            // The server may reject a login only for a time, as while a password is rotated.
+            [ERROR, ..] => return Err(ConnectError::retriable(Failure::of_packet(&packet).error)),
             [END, switch @ ..] => {
                 let mut reader = Reader::new(switch);
                 challenge.plugin = lossy(reader.terminated());

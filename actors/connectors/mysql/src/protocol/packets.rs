@@ -109,21 +109,31 @@ impl Packets {
     }
 
     pub(super) async fn message(&mut self) -> Result<Bytes> {
+        self.fitting_message().await?.ok_or_else(oversized)
+    }
+
+    /// `None` for a message that is too large. [`Self::skip_message`] passes its rest.
+    pub(super) async fn fitting_message(&mut self) -> Result<Option<Bytes>> {
         let mut chunk = self.chunk().await?;
         if chunk.is_last {
-            return Ok(chunk.bytes);
+            return Ok(Some(chunk.bytes));
         }
         let mut message = chunk.bytes.to_vec();
         while !chunk.is_last {
             chunk = self.chunk().await?;
             if message.len() + chunk.bytes.len() > MAX_MESSAGE_BYTES {
-                return Err(ConnectError::fatal(
-                    "a row exceeds 32 MiB; leave its large columns out with column.exclude.list",
-                ));
+                return Ok(None);
             }
             message.extend_from_slice(&chunk.bytes);
         }
-        Ok(message.into())
+        Ok(Some(message.into()))
+    }
+
+    pub(super) async fn skip_message(&mut self) -> Result<()> {
+        while self.unread > 0 || self.is_continued {
+            self.chunk().await?;
+        }
+        Ok(())
     }
 
     async fn fill(&mut self, size: usize) -> Result<()> {
@@ -155,4 +165,10 @@ impl Packets {
     fn silence(&self) -> ConnectError {
         ConnectError::retriable(format!("the server has not responded for {:?}", self.timeout))
     }
+}
+
+pub(super) fn oversized() -> ConnectError {
+    ConnectError::fatal(
+        "a row exceeds 32 MiB; leave its large columns out with column.exclude.list",
+    )
 }

@@ -19,7 +19,7 @@ use crate::table::TableName;
 /// Without a lock, how long the start waits for the transactions that are already in the binlog.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Tables = BTreeMap<TableName, Created>;
+pub(super) type Tables = BTreeMap<TableName, Created>;
 
 /// Leaves the transaction open, replaces the capture's definitions and describes them in the schema change topic.
 pub(super) async fn at_current_position(
@@ -41,6 +41,7 @@ pub(super) async fn at_current_position(
         server: Some(server.identity().to_owned()),
         ..Checkpoint::default()
     };
+    Box::pin(super::skipped::report(capture, &checkpoint.position, &tables)).await;
     describe(capture, &checkpoint, &catalog, &tables).await?;
     capture.definitions.retain(|_| false);
     // Reading labels in the snapshot's transaction would lock their tables until it ends.

@@ -15,8 +15,36 @@ use crate::position::{BinlogPosition, Checkpoint, Progress};
 use crate::protocol::Client;
 use crate::server::Server;
 
+/// Decides whether a position with this server's id, but not its identity, is valid on a Galera node. The node may have
+/// been renamed, and formats before 17 stored only the id.
+pub(super) async fn check_galera_node(
+    capture: &Capture,
+    start: &mut Checkpoint,
+) -> Result<Option<Gap>> {
+    let server = &capture.server;
+    let (id, stored) = (server.variable("server_id"), start.server.clone().unwrap_or_default());
+    let shares_gtids = server.variable("wsrep_gtid_mode") == "ON";
+    let is_peer =
+        server.is_galera() && stored != server.identity() && stored.split('/').next() == Some(id);
+    if !is_peer || shares_gtids && stored != id {
+        return Ok(None);
+    }
+    let is_own = match start.file_created.zip(creation_time(capture, &start.position.file).await?) {
+        Some((read, found)) => read == found,
+        None => stored == id && !shares_gtids,
+    };
+    if is_own {
+        start.server = Some(server.identity().to_owned());
+    }
+    Ok((!is_own && !shares_gtids).then(|| {
+        Gap(format!(
+            "the position is from the Galera node {stored}, and without wsrep_gtid_mode only that node can continue it"
+        ))
+    }))
+}
+
 /// Detects a position that the server would accept although it is not a point in its history.
-pub(super) async fn foreign_position(
+pub(crate) async fn foreign_position(
     capture: &Capture,
     client: &mut Client,
     start: &Checkpoint,
@@ -29,8 +57,9 @@ pub(super) async fn foreign_position(
         ))));
     }
     // A replica that has lost the end of its binlog gets the same transactions again.
-    let is_replica = start.position.gtids.is_some() && server.is_replicating(client).await?;
     let is_own = start.server.as_deref() == Some(server.identity());
+    let is_replica = start.position.gtids.is_some()
+        && (server.is_galera() && !is_own || server.is_replicating(client).await?);
     if is_own && !is_replica && is_file_truncated(server, client, start).await? {
         return Ok(Some(Gap(
             "its binlog was reset or restored, and lacks that position".to_owned()
@@ -71,16 +100,21 @@ async fn is_file_replaced(capture: &Capture, start: &Checkpoint) -> Result<bool>
     let Some(created) = start.file_created.filter(|_| is_own) else {
         return Ok(false);
     };
-    let head = BinlogPosition::in_file(&start.position.file, 4);
+    Ok(creation_time(capture, &start.position.file).await?.is_some_and(|time| time != created))
+}
+
+/// When a file of the binlog was created, if the server has it.
+async fn creation_time(capture: &Capture, file: &str) -> Result<Option<u32>> {
+    let (server, head) = (&capture.server, BinlogPosition::in_file(file, 4));
     let mut dump = Dump::request(capture.connect().await?, &head, 0, server.is_mariadb).await?;
     loop {
         match dump.next().await {
             Ok(event) if event.header.code == FORMAT_DESCRIPTION => {
-                return Ok(event.header.seconds != created);
+                return Ok(Some(event.header.seconds));
             }
             Ok(_) => {}
             // The file has been purged, which the stream's own request shows if it matters.
-            Err(failure) if failure.code == Some(BINLOG_UNAVAILABLE) => return Ok(false),
+            Err(failure) if failure.code == Some(BINLOG_UNAVAILABLE) => return Ok(None),
             Err(failure) => return Err(failure.into()),
         }
     }

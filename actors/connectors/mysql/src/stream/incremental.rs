@@ -44,7 +44,10 @@ impl Stream<'_> {
         let Some(signal) = self.capture.task.next_signal() else {
             return Ok(());
         };
-        let tables = Box::pin(self.captured_tables()).await?;
+        let tables = match self.capture.options.common.copy.is_some() {
+            true => Box::pin(self.run_survey()).await.map(|()| Vec::new())?,
+            false => Box::pin(self.captured_tables()).await?,
+        };
         let outcome = self.capture.incremental.apply(signal.value(), &tables);
         self.capture.events.batch.acknowledge(&signal, outcome);
         self.flush().await
@@ -62,6 +65,10 @@ impl Stream<'_> {
 
     /// Drops what has been read of a table that a statement changes.
     pub(super) fn discard_chunk(&mut self, name: &TableName) {
+        if let Some(passes) = &self.capture.options.common.copy {
+            passes.restart(&name.id());
+            self.survey.run_early();
+        }
         self.chunks.awaited.take_if(|awaited| awaited == name);
         if self.chunks.query.take_if(|query| query.name == *name).is_some() {
             self.capture.incremental.discard();
@@ -102,9 +109,10 @@ impl Stream<'_> {
     }
 
     fn release(&mut self) -> Result<()> {
-        let Some(query) =
-            self.chunks.query.clone().filter(|_| self.capture.incremental.held().is_some())
-        else {
+        let copy = self.capture.options.common.copy.clone();
+        let is_holding = self.capture.incremental.held().is_some()
+            || copy.as_ref().is_some_and(|passes| passes.is_holding());
+        let Some(query) = self.chunks.query.clone().filter(|_| is_holding) else {
             return Ok(());
         };
         // No statement has changed the table since the query, so its definition is the right one here.
@@ -120,6 +128,9 @@ impl Stream<'_> {
                 // Changes that were decoded differently may have failed to supersede their rows.
                 self.capture.incremental.discard();
             }
+        }
+        if let Some(passes) = copy {
+            passes.release(&mut self.capture.events);
         }
         let mut rows = self.capture.incremental.release().into_iter().flat_map(|chunk| chunk.rows);
         rows.try_for_each(|row| self.emit_read(&query.captured, row))
@@ -155,6 +166,7 @@ impl Stream<'_> {
             .capture
             .wait_for_commits(&mut client, &at, self.tracker.last_gtid(), COMMIT_TIMEOUT)
             .await?
+            && self.sees_xa_commits(&mut client).await?
         {
             // A filter could call a function that writes.
             let access = if request.condition.is_some() { "READ ONLY" } else { "" };
@@ -170,6 +182,11 @@ impl Stream<'_> {
                 {
                     self.capture.incremental.abandon(&failure.error.to_string());
                 }
+                Err(failure)
+                    if failure.error.is_fatal() && self.capture.options.common.copy.is_some() =>
+                {
+                    self.unreadable(&name, &failure.error)?
+                }
                 Err(failure) => self.postpone(&failure.error.to_string()),
             }
             client.query("ROLLBACK").await?;
@@ -183,6 +200,11 @@ impl Stream<'_> {
     /// Handles a table whose columns or values cannot be converted.
     fn unreadable(&mut self, name: &TableName, error: &ConnectError) -> Result<()> {
         Self::check_skippable(self.capture.options.on_bad_event, error)?;
+        if let Some(passes) = &self.capture.options.common.copy {
+            passes.fail(&name.id(), &error.to_string());
+            self.chunks.query = None;
+            return Ok(());
+        }
         let (reason, incremental) = (error.to_string(), &mut self.capture.incremental);
         // Each attempt at a table without chunks would repeat its first rows.
         if self.chunks.query.take().is_some_and(|query| query.name == *name && !query.is_ordered())
@@ -222,12 +244,17 @@ impl Stream<'_> {
         self.chunks.query.clone_from(&query);
         let has_caught_up = self.chunks.awaited.take().as_ref() == Some(name);
         let timeout = client.set_timeout(LONG_TIMEOUT);
-        match query {
-            Some(query) if query.is_ordered() => self.read_chunk(client, &query, request).await?,
+        match (query, self.capture.options.common.copy.clone()) {
+            (Some(query), Some(passes)) => {
+                super::passes::read(&passes, client, &query, request).await?
+            }
+            (Some(query), None) if query.is_ordered() => {
+                self.read_chunk(client, &query, request).await?
+            }
             // The binlog may show that a missing table was renamed. An unordered one repeats the changes in the lag.
             _ if !has_caught_up => self.chunks.awaited = Some(name.clone()),
-            Some(query) => self.read_whole_table(client, &query, request).await?,
-            None => self.capture.incremental.abandon("the table does not exist"),
+            (Some(query), None) => self.read_whole_table(client, &query, request).await?,
+            (None, _) => self.capture.incremental.abandon("the table does not exist"),
         }
         client.set_timeout(timeout);
         self.chunks.watermark = Some(self.capture.server.end(client).await?);

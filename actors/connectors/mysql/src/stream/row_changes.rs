@@ -16,11 +16,11 @@ use crate::cell::Cell;
 use crate::columns::Input;
 use crate::config::FailureMode;
 use crate::connection::in_context;
-use crate::labels;
 use crate::position::BinlogPosition;
 use crate::protocol::{Client, Failure};
 use crate::reader::{Reader, malformed};
 use crate::table::{Table, TableName};
+use crate::{labels, requirements};
 
 /// The result of a statement is confirmed with the server if the stream lags by no more than this.
 const MAX_CONFIRMED_LAG_BYTES: u64 = 1 << 20;
@@ -28,13 +28,21 @@ const MAX_CONFIRMED_LAG_BYTES: u64 = 1 << 20;
 /// A table map event, and what was derived from it.
 pub(super) struct MappedTable {
     pub(super) name: TableName,
-    event: Vec<u8>,
+    pub(super) event: Vec<u8>,
     /// `None` for a table that is not captured.
     decoder: Option<Result<Arc<Decoder>, Undecodable>>,
 }
 
+impl MappedTable {
+    pub(super) fn is_denied(&self) -> bool {
+        matches!(self.decoder, Some(Err(Undecodable::Denied(_))))
+    }
+}
+
 #[derive(Debug, Clone)]
 enum Undecodable {
+    /// The account may not read the definition.
+    Denied(ConnectError),
     /// The columns are unknown, and an incremental snapshot will read the table.
     ReadLater,
     UnknownColumns(ConnectError),
@@ -74,7 +82,12 @@ impl Stream<'_> {
         };
         self.capture.load_charsets(map.charsets()).await?;
         map.describe(&self.capture.server.charsets);
-        let Some(table) = self.definition(name, &map).await? else {
+        self.discover(name)?;
+        let table = match self.definition(name, &map).await {
+            Err(failure) if failure.is_denied() => return Ok(Err(self.denied(name).await?)),
+            table => table?,
+        };
+        let Some(table) = table else {
             if self.can_read_later(name) {
                 self.capture
                     .incremental
@@ -101,6 +114,22 @@ impl Stream<'_> {
             .map_err(Undecodable::Unsupported))
     }
 
+    /// Queues a snapshot, which waits for the grant.
+    async fn denied(&mut self, name: &TableName) -> Result<Undecodable> {
+        let mut client = self.capture.connect().await?;
+        let account = requirements::account(&mut client).await?;
+        client.close().await;
+        let error = ConnectError::fatal(format!(
+            "the account may not read the table {name}; exclude it, or run GRANT SELECT ON {} TO {account}",
+            name.quoted()
+        ));
+        if !self.capture.task.may_set_aside() {
+            return Err(error);
+        }
+        self.capture.incremental.repair(name.id(), "its changes are skipped")?;
+        Ok(Undecodable::Denied(error))
+    }
+
     pub(super) async fn rows(&mut self, id: u64, raw: &RawEvent) -> Result<()> {
         /// The id of an event without rows, which only ends a statement.
         const NO_TABLE: [u64; 2] = [0xff_ffff, 0xffff_ffff_ffff];
@@ -109,6 +138,7 @@ impl Stream<'_> {
             return Ok(());
         }
         let on_unknown_columns = options.on_unknown_columns.or(options.on_bad_event);
+        self.check_cascades(id, raw).await?;
         let decoder = match self.tables.get(&id).map(|mapped| &mapped.decoder) {
             Some(None) => return Ok(()),
             Some(Some(Err(Undecodable::ReadLater))) => {
@@ -130,8 +160,11 @@ impl Stream<'_> {
                 }
                 return self.capture.incremental.skipped(self.tables[&id].name.id(), error);
             }
-            Some(Some(Err(Undecodable::Unsupported(error)))) => {
+            Some(Some(Err(Undecodable::Unsupported(error) | Undecodable::Denied(error)))) => {
                 let (name, error) = (self.tables[&id].name.clone(), error.clone());
+                if self.tables[&id].is_denied() {
+                    self.discard_chunk(&name);
+                }
                 return self.skip(&name, &error);
             }
             Some(Some(Ok(decoder))) => Arc::clone(decoder),
@@ -173,7 +206,7 @@ impl Stream<'_> {
                     self.capture.incremental.apply_row(&signal, &tables);
                 }
                 self.emit_change(table, change)?;
-            } else {
+            } else if self.capture.options.common.copy.is_none() {
                 // A row that an earlier run has written still counts in its transaction's metadata.
                 let source =
                     table.source(&self.origin, &self.capture.emitter, SnapshotMark::False)?;
@@ -189,6 +222,12 @@ impl Stream<'_> {
 
     pub(super) fn emit_change(&mut self, table: &CapturedTable, change: cdc::Change) -> Result<()> {
         let capture = &mut *self.capture;
+        if let Some(passes) = &capture.options.common.copy {
+            let id = cdc::TableId::new(&table.database, &table.table);
+            let order = cdc::copy::passes::Order::ByImage;
+            passes.change(&id, &table.events, change, Vec::new(), order, &mut capture.events);
+            return Ok(());
+        }
         let source = table.source(&self.origin, &capture.emitter, SnapshotMark::False)?;
         let superseding = match (capture.incremental.supersede(&table.events, &change), &change) {
             (Some(_), cdc::Change::Create(row) | cdc::Change::Update { after: row, .. }) => {
@@ -211,7 +250,7 @@ impl Stream<'_> {
         &mut self,
         name: &TableName,
         map: &TableMap,
-    ) -> Result<Option<Table>> {
+    ) -> Result<Option<Table>, Failure> {
         let stored = self.stored_definition(name).cloned();
         let fitting = stored.clone().filter(|table| map.matches(table) && map.has_key_of(table));
         let fitting = fitting.map(|table| map.correct(table));
@@ -244,7 +283,7 @@ impl Stream<'_> {
     }
 
     /// The stored definition, unless it is from a later position.
-    fn stored_definition(&self, name: &TableName) -> Option<&Table> {
+    pub(super) fn stored_definition(&self, name: &TableName) -> Option<&Table> {
         let definitions = &self.capture.definitions;
         definitions
             .table(name)

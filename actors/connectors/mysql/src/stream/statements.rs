@@ -1,5 +1,7 @@
 //! The statements in the binlog: the boundaries of transactions, and DDL.
 
+use std::mem::discriminant;
+
 use odeon_connect::{ConnectError, Result};
 use odeon_connect_cdc::{Change, SnapshotMark};
 
@@ -37,6 +39,9 @@ impl Stream<'_> {
         let mut changed = Vec::new();
         if !(ends || self.is_tentative || self.tracker.is_event_written()) {
             self.origin.row = 0;
+            if !self.tracker.has_begun() {
+                self.survey.run_early();
+            }
             changed = Box::pin(self.apply(query, raw.is_truncated)).await?;
         }
         if ends || !self.tracker.has_begun() {
@@ -85,6 +90,8 @@ impl Stream<'_> {
                 }
                 self.tables.retain(|_, mapped| mapped.name != *name);
                 self.searched_labels.remove(name);
+                self.survey.unknown.remove(name);
+                self.cascades.invalidate(name, self.capture.options.captures(name));
                 self.discard_chunk(name);
                 if self.capture.options.captures(name) && !matches!(effect, Effect::Dropped(_)) {
                     changed.push(name.clone());
@@ -169,6 +176,24 @@ impl Stream<'_> {
         {
             self.repair(name, "the table was altered during a snapshot")?;
         }
+        self.discover(name)?;
+        self.cascades.invalidate(name, false);
+        let (old, settings) = (self.stored_definition(name), &self.capture.options.common);
+        let is_included =
+            |column: &str| settings.includes_column(&name.database, &name.table, column);
+        if alteration.changes_values(old.unwrap_or(&Table::default()), is_included) {
+            let new = old.and_then(|old| alteration.apply(old, None));
+            let key = |table: &Table| {
+                let columns = table.key().into_iter().map(|at| &table.columns[at]);
+                Vec::from_iter(
+                    columns.map(|one| (one.name.clone(), one.kind().as_ref().map(discriminant))),
+                )
+            };
+            let keeps_key = old
+                .zip(new)
+                .is_none_or(|(old, new)| !old.key().is_empty() && key(old) == key(&new));
+            self.capture.reshaped(name, keeps_key)?;
+        }
         match &alteration.movement {
             None => {}
             Some(RowMovement::Truncated) => self.truncate(name).await?,
@@ -198,7 +223,7 @@ impl Stream<'_> {
     fn rename(&mut self, from: &TableName, to: Option<&TableName>) -> Result<()> {
         let to = to.filter(|to| self.capture.options.captures(to));
         // `DROP TABLE IF EXISTS` is logged for a table that never existed too.
-        let existed = self.capture.definitions.names().any(|name| name == from);
+        let existed = self.capture.definitions.contains(from);
         if existed && self.capture.options.captures(from) {
             self.capture.incremental.problems().vacate(from.id());
         }
@@ -206,6 +231,8 @@ impl Stream<'_> {
             self.occupy(to);
         }
         self.discard_chunk(from);
+        self.survey.unknown.remove(from);
+        self.cascades.invalidate(from, existed && self.capture.options.captures(from));
         self.capture.incremental.rename(&from.id(), to.map(TableName::id));
         to.map_or(Ok(()), |to| self.repair(to, RENAMED))
     }

@@ -86,6 +86,11 @@ impl Transactions {
         true
     }
 
+    /// Whether the stream has read that a transaction was prepared, but not its end.
+    pub(super) fn is_prepared(&self, id: &str) -> bool {
+        self.prepared.keys().any(|known| known.eq_ignore_ascii_case(id.as_bytes()))
+    }
+
     fn take(&mut self, id: &[u8]) -> Option<Transaction> {
         self.prepared.remove(id).inspect(|transaction| self.prepared_bytes -= transaction.bytes)
     }

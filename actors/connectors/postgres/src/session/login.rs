@@ -105,15 +105,21 @@ pub(super) async fn log_in(
         };
         session.send(|out| frontend::password_message(&response, out)).await?;
     }
-    let mut key = None;
+    let (mut key, mut is_unchecked) = (None, false);
     loop {
         let mut message = session.next().await?;
         match message.tag {
             b'K' => key = message.body.try_get_i32().ok().zip(message.body.try_get_i32().ok()),
-            b'Z' => return Ok(key),
+            b'S' => is_unchecked |= message.body.starts_with(b"server_encoding\0SQL_ASCII\0"),
+            b'Z' => break,
             _ => {}
         }
     }
+    // Such a database stores any bytes, and the server would end the whole stream at one that is not UTF-8.
+    if is_unchecked {
+        session.query("SET client_encoding = 'SQL_ASCII'").await?;
+    }
+    Ok(key)
 }
 
 async fn scram(session: &mut Session, password: &[u8]) -> Result<()> {

@@ -9,7 +9,9 @@ use mysql_async::{Conn, Params, QueryResult, TextProtocol, Value};
 use odeon_connect::{ConnectError, TaskContext};
 use odeon_connect_mysql::connection::{self, Settings, SslMode};
 
-use super::{Privilege, ResultColumn, ResultType, SqlError, SqlResult, unique_keys};
+use super::{
+    FOREIGN_KEY_ADVICE, Privilege, ResultColumn, ResultType, SqlError, SqlResult, unique_keys,
+};
 use crate::dialect::{Dialect, Param, quote_account};
 use crate::limit::Limit;
 use crate::table::{Batching, Class, Column, Table, TableName};
@@ -18,14 +20,16 @@ use crate::url::{Endpoint, TlsMode};
 /// The number of the character set `binary`.
 const BINARY: u16 = 63;
 
-const SETUP: &str =
-    "SET NAMES utf8mb4, autocommit = 1, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10";
+const SETUP: &str = "SET NAMES utf8mb4, autocommit = 1, sql_safe_updates = 0, \
+    innodb_lock_wait_timeout = 10, lock_wait_timeout = 10";
 
 /// Without these modes the server would truncate a value that does not fit, and replace the key 0 by a new number.
 const STRICT: &str = "SET sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO')";
 
 /// Counts the triggers, the foreign keys that refer to the table, the unique indexes, and the grants that make the
 /// first two visible. The parameters are the database and the table in turn.
+///
+/// With `NO_BACKSLASH_ESCAPES`, MySQL fails on a literal quote here, so the quote is taken from the grantee.
 const BATCHING: &str = "SELECT
     (SELECT count(*) FROM information_schema.triggers
         WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?),
@@ -36,7 +40,7 @@ const BATCHING: &str = "SELECT
     (SELECT count(*) FROM (SELECT grantee, privilege_type FROM information_schema.user_privileges
         UNION ALL SELECT grantee, privilege_type FROM information_schema.schema_privileges
         WHERE COALESCE(?, DATABASE()) LIKE table_schema) grants
-        WHERE privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER())";
+        WHERE privilege_type = 'TRIGGER' AND REPLACE(grantee, LEFT(grantee, 1), '') = CURRENT_USER())";
 
 const THIS_TABLE: &str = "table_schema = COALESCE(?, DATABASE()) AND table_name = ?";
 
@@ -54,8 +58,14 @@ pub(super) fn error(error: mysql_async::Error) -> SqlError {
     let message = format!("{} (error {})", cause.message, cause.code);
     match cause.code {
         1213 => SqlError::Contention(message),
+        1062 | 1586 => SqlError::Duplicate(message),
+        1216 | 1217 | 1451 | 1452 => SqlError::Data(format!("{message}. {FOREIGN_KEY_ADVICE}")),
+        // A lock, a missing privilege, or a table that is full or corrupt.
+        1205 | 1044 | 1142 | 1143 | 1370 | 1114 | 1194 | 1195 => SqlError::Table(connection::classify(&error)),
+        // A view or a trigger that does not work, or a row without a partition.
+        1288 | 1305 | 1356 | 1442 | 1449 | 1471 | 1526 => SqlError::Table(connection::classify(&error)),
         // The overflow by which an upsert rejects a conflict with another key.
-        1690 if cause.message.contains("~(0)") || cause.message.contains("~0") => SqlError::Data(
+        1690 if cause.message.contains("~(0)") || cause.message.contains("~0") => SqlError::Duplicate(
             "the row conflicts with a row that has another key: in a second unique index, in an index on a prefix, \
              or because utf8mb4_bin ignores trailing spaces"
                 .into(),

@@ -12,8 +12,8 @@ use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow, SimpleQueryStream, Statement};
 
 use super::{
-    PARAMETER, Privilege, ResultColumn, ResultType, STATEMENT_TIMEOUT, SqlError, SqlResult,
-    unique_keys,
+    FOREIGN_KEY_ADVICE, PARAMETER, Privilege, ResultColumn, ResultType, STATEMENT_TIMEOUT,
+    SqlError, SqlResult, unique_keys,
 };
 use crate::dialect::{Dialect, Param};
 use crate::limit::Limit;
@@ -127,8 +127,30 @@ fn error(error: tokio_postgres::Error) -> SqlError {
     }
     match code {
         "40001" | "40P01" => SqlError::Contention(message),
+        "23505" | "23P01" => SqlError::Duplicate(message),
+        "23503" => {
+            let names = [cause.schema(), cause.table(), cause.constraint()];
+            let statement = match names.map(|name| name.map(connection::quote)) {
+                [Some(schema), Some(table), Some(key)] => {
+                    format!(": ALTER TABLE {schema}.{table} DROP CONSTRAINT {key}")
+                }
+                _ => String::new(),
+            };
+            SqlError::Data(format!("{message}. {FOREIGN_KEY_ADVICE}{statement}"))
+        }
         "42P01" | "42P07" | "42703" | "42804" | "42P10" | "428C9" | "3F000" => {
             SqlError::Schema(message)
+        }
+        // The detail of these routines names the view, trigger or policy that uses a column.
+        "0A000"
+            if matches!(
+                cause.routine(),
+                Some("ATExecAlterColumnType" | "RememberAllDependentForRebuilding")
+            ) =>
+        {
+            let remedy = "Drop that object, and create it again after the column has changed";
+            let detail = cause.detail().map(|detail| format!(": {detail}. {remedy}"));
+            SqlError::Schema(format!("{message}{}", detail.unwrap_or_default()))
         }
         // A column cannot change its type, as when a view, an index or a partition key has it.
         "0A000" | "42704" | "42P16" | "42846" => SqlError::Schema(message),
@@ -137,6 +159,10 @@ fn error(error: tokio_postgres::Error) -> SqlError {
             SqlError::Data(message)
         }
         _ if code.starts_with("22") || code.starts_with("23") => SqlError::Data(message),
+        // A statement's timeout, a missing privilege, a lock, or a view or a trigger that does not work.
+        _ if code == "57014" || matches!(code.get(..2), Some("42" | "55" | "2F" | "P0")) => {
+            SqlError::Table(connection::classify(&error))
+        }
         _ => SqlError::Other(connection::classify(&error)),
     }
 }

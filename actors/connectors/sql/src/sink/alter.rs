@@ -76,7 +76,7 @@ async fn execute_wide(database: &mut Database, sql: &str) -> SqlResult<()> {
     match database.run("SET innodb_strict_mode = OFF").await {
         Err(SqlError::Other(error)) if error.to_string().ends_with("(error 1227)") => {
             let account = database.query("SELECT CURRENT_USER()", &[]).await?.concat().concat();
-            return Err(SqlError::Other(ConnectError::fatal(format!(
+            return Err(SqlError::Table(ConnectError::fatal(format!(
                 "a table has too many columns for innodb_strict_mode, and the user lacks the privilege to turn it \
                  off: GRANT SESSION_VARIABLES_ADMIN ON *.* TO {}",
                 quote_account(&account)

@@ -229,6 +229,8 @@ const DEBEZIUM: Vendor = Vendor {
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(super) vendor: &'static Vendor,
+    /// Whether the rows are those of `odeon copy`, whose user cannot change these settings.
+    pub(super) is_copy: bool,
     pub(super) endpoint: Endpoint,
     pub(super) insert_mode: InsertMode,
     pub(super) key_mode: KeyMode,
@@ -268,6 +270,7 @@ impl SinkConfig for ConfluentConfig {
         let (user, password) = (&self.connection_user, &self.connection_password);
         let settings = Settings {
             vendor: &CONFLUENT,
+            is_copy: false,
             endpoint: Endpoint::parse(&self.connection_url, user.as_deref(), password.as_ref())?,
             insert_mode: self.insert_mode,
             key_mode: self.pk_mode,
@@ -301,6 +304,7 @@ impl SinkConfig for DebeziumConfig {
         let evolves = self.schema_evolution == Evolution::Basic;
         let settings = Settings {
             vendor: &DEBEZIUM,
+            is_copy: false,
             endpoint: Endpoint::parse(&self.connection_url, user.as_deref(), password.as_ref())?,
             insert_mode: self.insert_mode,
             key_mode: self.primary_key_mode,

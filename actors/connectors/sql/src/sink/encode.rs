@@ -81,7 +81,7 @@ impl Encoder<'_> {
                 Ok(Param::text(text.trim_end_matches('Z')))
             }
             (_, _, Some(text)) if is_temporal(class) => self.time_text(class, text),
-            (Kind::VariableDecimal, ..) => {
+            (Kind::VariableDecimal, _, None) => {
                 let decimal = variable_decimal(value).ok_or("an invalid decimal")?;
                 self.plain(class, None, &decimal.into())
             }

@@ -128,6 +128,7 @@ pub(super) fn fit(
 impl Misfit {
     fn remedy(&self, settings: &Settings) -> String {
         match &self.wider {
+            Some(_) if settings.is_copy => ", and the target cannot widen the column".into(),
             Some(wider) => {
                 format!("; change the column to {wider}, or set {}", settings.vendor.evolution)
             }
@@ -137,7 +138,9 @@ impl Misfit {
 
     fn describe(&self, settings: &Settings) -> String {
         let remedy = self.remedy(settings);
-        if self.is_rounded {
+        if self.is_rounded && settings.is_copy {
+            format!("its value would be rounded or truncated{remedy}")
+        } else if self.is_rounded {
             format!(
                 "its value would be rounded or truncated, which needs allow.rounding=true{remedy}"
             )
@@ -240,7 +243,9 @@ impl Check<'_> {
     fn outgrown(&self, class: &Class) -> Option<String> {
         let created = created_as(self.column).filter(|_| self.follows_schema)?;
         let kind = Kind::of(self.schema, self.value);
-        let string = self.value.as_str().filter(|_| kind == Kind::Plain);
+        // A copy also has the server's text under the schemas of other types.
+        let is_string = self.schema.is_none_or(|schema| schema.kind.name() == "string");
+        let string = self.value.as_str().filter(|_| kind == Kind::Plain && is_string);
         let is_wider = match (class, kind, string) {
             // MySQL cannot convert bytes that are not UTF-8.
             (Class::Bytes, _, Some(_)) => created == "bytea" && self.schema.is_some(),

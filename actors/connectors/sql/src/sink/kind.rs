@@ -124,6 +124,7 @@ pub(super) fn column_type(
         Kind::ZonedTime => ("timetz", "TIME(6)"),
         Kind::IsoDuration => ("interval", "VARCHAR(64)"),
         Kind::MicroDuration => ("interval", MICROSECONDS),
+        Kind::Json if parameter(schema, "odeon.json").is_some() => ("json", "JSON"),
         Kind::Json => ("jsonb", "JSON"),
         Kind::Uuid => ("uuid", "CHAR(36)"),
         Kind::VariableDecimal => ("numeric", "DECIMAL(65, 30)"),
@@ -151,6 +152,7 @@ pub(super) fn column_type(
             "bytes" if text_key.is_some() => ("bytea", "VARBINARY(1024)"),
             "bytes" => ("bytea", "LONGBLOB"),
             _ => match item_schema(schema).filter(|_| dialect == Dialect::Postgres) {
+                Some(items) if parameter(Some(items), "odeon.jsonb").is_some() => ("jsonb[]", ""),
                 Some(items) => match column_type(dialect, Some(items), &Value::Null, None) {
                     item if item == "jsonb" || item.ends_with(']') => ("jsonb", ""),
                     item => return format!("{item}[]"),

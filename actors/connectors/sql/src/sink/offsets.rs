@@ -112,25 +112,34 @@ impl OffsetsTable {
                 let invalid =
                     || self.unusable(SqlError::Data(format!("the row of {partition} is invalid")));
                 let old = Stored::parse(&row[0], &row[1], &row[2]).ok_or_else(invalid)?;
-                let new = old.compare(self.task.inspect_log(partition, old.last).await?);
+                let log = self.task.inspect_log(partition, old.last).await?;
+                let (range, new) = (log.offsets.clone(), old.compare(log));
                 if new != old {
                     self.replace(database, partition, Some(&old), &new).await?;
                 }
-                if new.has_diverged {
-                    return Err(self.diverged(partition, new.next));
-                } else if new.next < old.next {
+                if new.next < old.next {
                     tracing::warn!(
                         connector = self.task.connector(),
                         %partition,
                         "the topic was recreated; the SQL sink writes the new topic from its beginning"
                     );
                 }
-                starts.insert(partition.clone(), new.resume);
+                // Written records that have expired are not a gap.
+                starts.insert(
+                    partition.clone(),
+                    new.resume.max(new.next.min(range.start)).min(range.end),
+                );
                 self.consumed.insert(partition.clone(), new.resume);
                 self.stored.insert(partition.clone(), new);
             }
         }
         Ok(starts)
+    }
+
+    /// The error of a partition whose log has lost written records.
+    pub(super) fn divergence(&self, partition: &TopicPartition) -> Option<ConnectError> {
+        let stored = self.stored.get(partition).filter(|stored| stored.has_diverged)?;
+        Some(self.diverged(partition, stored.next))
     }
 
     fn diverged(&self, partition: &TopicPartition, next: i64) -> ConnectError {
@@ -157,7 +166,7 @@ impl OffsetsTable {
             self.topic_id = Some(self.task.inspect_log(partition, None).await?.topic_id);
         }
         self.consumed.insert(partition.clone(), last.offset + 1);
-        Ok(())
+        self.divergence(partition).map_or(Ok(()), Err)
     }
 
     pub(super) fn forget(&mut self, partitions: &[TopicPartition]) {
@@ -234,7 +243,9 @@ impl OffsetsTable {
         let problem = match database.execute(&sql, &params.iter().collect::<Vec<_>>()).await {
             Ok(1) => return Ok(()),
             Ok(_) => "another task has changed it".into(),
-            Err(SqlError::Data(message) | SqlError::Schema(message)) => message,
+            Err(
+                SqlError::Data(message) | SqlError::Duplicate(message) | SqlError::Schema(message),
+            ) => message,
             Err(other) => return Err(other),
         };
         let name = &self.name;

@@ -180,8 +180,8 @@ fn key<'a>(
         }
         (KeyMode::RecordKey, Value::Null) => {
             return Err(format!(
-                "the record has no key, which {}=record_key needs; to continue with the other topics, leave this one \
-                 out of topics or topics.regex",
+                "the record has no key, which {}=record_key needs; this topic needs a sink that inserts without \
+                 a key, so list only the other ones in topics",
                 vendor.key_mode
             ));
         }

@@ -3,12 +3,13 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use odeon_connect::TaskContext;
+use odeon_connect::{SinkRecord, TaskContext};
 
 use super::alter;
 use super::change::{Change, missing_table};
 use super::config::Settings;
 use super::ddl::{self, Ddl};
+use super::origins;
 use super::row::{Operation, Row};
 use crate::database::{Database, SqlError, SqlResult};
 use crate::dialect::Dialect;
@@ -30,6 +31,8 @@ pub(super) struct Tables {
     known: HashMap<String, Option<Arc<Table>>>,
     /// The tables that have been described for the current records.
     fresh: HashSet<String>,
+    /// The last table that was found missing, and created.
+    pub(super) created: Option<TableName>,
 }
 
 impl Tables {
@@ -45,7 +48,7 @@ impl Tables {
     pub(super) async fn bind(
         &mut self,
         database: &mut Database,
-        row: &Row<'_>,
+        (record, row): (&SinkRecord, &Row<'_>),
         has_pending: bool,
         settings: &Settings,
         task: &TaskContext,
@@ -86,18 +89,28 @@ impl Tables {
                 Some(ddl) => ddl,
                 None => return Err(SqlError::Data(reason)),
             };
+            if table.is_none() {
+                Box::pin(origins::check_missing(database, record, &name, task)).await?;
+            }
             let result = Box::pin(alter::run(database, &ddl, table.as_deref(), row, task)).await;
             self.describe(database, &row.table, &name).await?;
             // Another task may be changing the same table, so a failure counts only if the table is as it was.
             let now = self.known.get(&row.table).and_then(Option::as_ref);
             if now.map(|now| &now.columns) == table.as_ref().map(|table| &table.columns) {
                 return Err(match result {
-                    Err(SqlError::Data(cause) | SqlError::Schema(cause)) => SqlError::Data(
-                        format!("the sink could not {} of {name}: {cause}", ddl.purpose()),
-                    ),
+                    Err(
+                        SqlError::Data(cause)
+                        | SqlError::Duplicate(cause)
+                        | SqlError::Schema(cause),
+                    ) => SqlError::Data(format!(
+                        "the sink could not {} of {name}: {cause}",
+                        ddl.purpose()
+                    )),
                     Err(error) => error,
                     Ok(()) => SqlError::Data(reason),
                 });
+            } else if table.is_none() {
+                self.created = Some(name.clone());
             }
         }
     }

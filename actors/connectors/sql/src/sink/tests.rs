@@ -1,3 +1,4 @@
+mod conflicts;
 mod fit;
 
 use std::collections::BTreeMap;

@@ -91,12 +91,20 @@ impl History {
         (history.is_some() || gap.is_some()).then(|| Self { gap, ..history.unwrap_or_default() })
     }
 
+    /// Whether `now` ends before this history's last row.
+    pub(super) fn is_ahead_of(&self, now: &Self) -> bool {
+        self.column == now.column && now.last_id() < self.last_id()
+    }
+
+    fn last_id(&self) -> Option<i64> {
+        self.last.as_ref().map(|last| last.id)
+    }
+
     /// Whether the numbers up to the same position have been used again, or will be.
     pub(super) fn is_rewritten(&self, now: &Self, dialect: Dialect) -> bool {
-        let last_id = |history: &Self| history.last.as_ref().map(|last| last.id);
         if self.column != now.column {
             return false;
-        } else if last_id(now) > last_id(self) {
+        } else if now.last_id() > self.last_id() {
             return true;
         }
         let (Some(first), Some(last), Some(new_first), Some(new_last)) =

@@ -44,6 +44,7 @@ pub(super) struct Reader {
     problems: BTreeMap<Arc<str>, String>,
     /// The topics that several tables would share.
     conflicts: Vec<String>,
+    zone_problem: Option<String>,
 }
 
 /// Connects with a session that cannot write.
@@ -74,7 +75,7 @@ impl Reader {
     ) -> Result<Self> {
         let mut database = connect(&settings, task).await?;
         let zone = ("db.timezone", &settings.zone);
-        database.warn_about_settings(&settings.endpoint, zone, task).await?;
+        let zone_problem = database.warn_about_settings(&settings.endpoint, zone, task).await?;
         Ok(Self {
             database,
             settings,
@@ -83,6 +84,7 @@ impl Reader {
             progress: HashMap::new(),
             problems: BTreeMap::new(),
             conflicts: Vec::new(),
+            zone_problem,
         })
     }
 
@@ -186,6 +188,12 @@ impl Reader {
             None => (self.start(input, &shape.order, end).await?, self.stored_history(input)?),
         };
         let mut history = self.history(input, &shape, start).await?;
+        // A replica may not have the last row yet. The stored one is compared when it has.
+        if stored.as_ref().zip(history.as_ref()).is_some_and(|(old, now)| old.is_ahead_of(now))
+            && self.database.is_replica().await?
+        {
+            history.clone_from(&stored);
+        }
         let gap = stored.as_ref().and_then(|old| {
             let is_rewritten =
                 history.as_ref().is_some_and(|now| old.is_rewritten(now, self.database.dialect()));
@@ -254,7 +262,7 @@ impl Reader {
     }
 
     fn show_problems(&self) {
-        let problems = self.problems.values().chain(&self.conflicts);
+        let problems = self.problems.values().chain(&self.conflicts).chain(&self.zone_problem);
         self.task.set_problems(problems.cloned().collect());
     }
 

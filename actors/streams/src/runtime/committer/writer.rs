@@ -5,15 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_client::{
-    ClientError, CommittedOffset, Deliveries, GroupMetadata, Producer, ProducerConfig, RecordRef,
-    TopicPartition, Transaction, TransactionalConfig, TransactionalProducer,
+    ClientError, CommittedOffset, Deliveries, GroupMetadata, Producer, ProducerConfig,
+    RecordHeader, RecordRef, TopicPartition, Transaction, TransactionalConfig,
+    TransactionalProducer,
 };
+use odeon_kernel::locks;
 
 use super::Pending;
 use crate::engine::times::with_topic_id;
 use crate::runtime::Guarantee;
 use crate::runtime::instance::Instance;
-use crate::{Description, Error, StoreId};
+use crate::runtime::log_ends::{AFTER, LogEnds};
+use crate::{Description, Error, StoreId, TaskId, TopicId};
 
 pub(super) enum Writer {
     Transactional(Box<TransactionalProducer>),
@@ -27,8 +30,11 @@ enum Sink<'a> {
     Producer(&'a Producer),
 }
 
-/// The pending writes of one bundle, each with its store if it is for a changelog.
-type Writes = Vec<(Option<StoreId>, Deliveries)>;
+/// The pending writes of one bundle, each with its topic if it is for one of the task's [own logs](LogEnds).
+type Writes = Vec<(Option<TopicId>, Deliveries)>;
+
+/// The offset after a bundle's last record in each of those logs. A broker reports none for a duplicate.
+type Written = Vec<(TopicId, Option<i64>)>;
 
 type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 
@@ -86,14 +92,12 @@ impl Writer {
         round: &mut [Pending],
     ) -> Result<Result<(), ClientError>, Error> {
         let description = instance.context.topology.description();
-        let offsets = offsets(instance, round);
         let outcome = match self {
             Self::Plain(producer) => {
+                let offsets = offsets(instance, round, &BTreeMap::new());
                 commit_plainly(producer, description, (group, offsets), round).await
             }
-            Self::Transactional(producer) => {
-                transact(producer, description, (group, offsets), round).await?
-            }
+            Self::Transactional(producer) => transact(producer, instance, group, round).await?,
         };
         match outcome {
             Err(error @ ClientError::ProducerFenced(_)) => Err(error.into()),
@@ -115,7 +119,7 @@ async fn commit_plainly(
     producer.flush().await;
     let mut written = Vec::new();
     for writes in writes {
-        written.push(changelog_ends(writes).await?);
+        written.push(changelog_ends(description, wait(writes).await?));
     }
     for (pending, ends) in round.iter_mut().filter(|pending| pending.written.is_none()).zip(written)
     {
@@ -126,12 +130,13 @@ async fn commit_plainly(
 
 async fn transact(
     producer: &mut TransactionalProducer,
-    description: &Description,
-    (group, offsets): (&GroupMetadata, Offsets),
+    instance: &Instance,
+    group: &GroupMetadata,
     round: &mut [Pending],
 ) -> Result<Result<(), ClientError>, ClientError> {
+    let description = instance.context.topology.description();
     let transaction = producer.begin().await?;
-    let mut written = Vec::new();
+    let (mut written, mut ends) = (Vec::new(), BTreeMap::<TaskId, LogEnds>::new());
     let sent = async {
         let mut writes = Vec::new();
         for pending in round.iter() {
@@ -139,9 +144,13 @@ async fn transact(
         }
         // While the previous transaction is being completed, a broker holds records back but rejects offsets, whose
         // retry would wait for `retry_backoff`. So the records go first. If one fails, `commit` reports the cause.
-        for writes in writes {
-            written.push(changelog_ends(writes).await);
+        for (Pending { link, .. }, writes) in round.iter().zip(writes) {
+            let logs = wait(writes).await;
+            let ends = ends.entry(link.task).or_insert_with(|| locks::lock(&link.ends).clone());
+            logs.iter().flatten().for_each(|(topic, end)| ends.advance(*topic, *end));
+            written.push(logs);
         }
+        let offsets = offsets(instance, round, &ends);
         // The group rejects the offsets of an old generation, which is what fences a former owner of these tasks.
         transaction.send_offsets_with_metadata(group, offsets).await
     };
@@ -154,8 +163,11 @@ async fn transact(
         Err(error @ ClientError::TransactionAborted { .. }) => return Ok(Err(error)),
         Err(error) => return Err(error),
     }
-    for (pending, ends) in round.iter_mut().zip(written) {
-        pending.written = Some(ends?);
+    for (pending, logs) in round.iter_mut().zip(written) {
+        pending.written = Some(changelog_ends(description, logs?));
+        if let Some(ends) = ends.remove(&pending.link.task) {
+            *locks::lock(&pending.link.ends) = ends;
+        }
     }
     Ok(Ok(()))
 }
@@ -165,11 +177,17 @@ async fn enqueue(
     description: &Description,
     pending: &Pending,
 ) -> Result<Writes, ClientError> {
-    let mut by_partition: BTreeMap<_, (Option<StoreId>, Vec<RecordRef<'_>>)> = BTreeMap::new();
+    let own_commands =
+        description.actor_commands.map(|(topic, _)| (topic, pending.link.task.partition));
+    let marked = own_commands.and_then(|own| marked_headers(pending, own));
+    let mut by_partition: BTreeMap<_, (Option<TopicId>, Vec<RecordRef<'_>>)> = BTreeMap::new();
     for output in pending.bundle.outputs() {
-        let record =
-            RecordRef::new(output.key, output.value, output.timestamp).headers(output.headers);
-        by_partition.entry((output.topic, output.partition)).or_default().1.push(record);
+        let (to, mut headers) = ((output.topic, output.partition), output.headers);
+        let (own_log, records) = by_partition.entry(to).or_default();
+        if records.is_empty() && own_commands == Some(to) {
+            (*own_log, headers) = (Some(output.topic), marked.as_deref().unwrap_or(headers));
+        }
+        records.push(RecordRef::new(output.key, output.value, output.timestamp).headers(headers));
     }
     for changes in &pending.bundle.changes {
         let rows = changes
@@ -177,10 +195,10 @@ async fn enqueue(
             .iter()
             .map(|row| RecordRef::new(Some(&row.key), row.value.as_deref(), row.timestamp));
         let changelog = (description.stores[changes.store].topic, pending.link.task.partition);
-        by_partition.insert(changelog, (Some(changes.store), rows.collect()));
+        by_partition.insert(changelog, (Some(changelog.0), rows.collect()));
     }
     let mut writes = Writes::new();
-    for ((topic, partition), (store, records)) in
+    for ((topic, partition), (own_log, records)) in
         by_partition.into_iter().filter(|(_, (_, all))| !all.is_empty())
     {
         let partition = TopicPartition::new(Arc::clone(&description.topics[topic].name), partition);
@@ -188,23 +206,34 @@ async fn enqueue(
             Sink::Transaction(transaction) => transaction.enqueue_all(&partition, records).await?,
             Sink::Producer(producer) => producer.enqueue_all(&partition, records).await?,
         };
-        writes.push((store, deliveries));
+        writes.push((own_log, deliveries));
     }
     Ok(writes)
 }
 
-/// Waits for the writes. A broker reports no offset for a duplicate, so a changelog's end may be missing.
-async fn changelog_ends(writes: Writes) -> Result<Vec<(StoreId, i64)>, ClientError> {
+/// The headers of the bundle's first command for its own partition, with [`AFTER`].
+fn marked_headers(pending: &Pending, own: (TopicId, i32)) -> Option<Vec<RecordHeader>> {
+    let first = pending.bundle.outputs().find(|output| (output.topic, output.partition) == own)?;
+    let end = locks::lock(&pending.link.ends).ends.get(&own.0)?.offset;
+    Some([first.headers, &[RecordHeader::new(AFTER, end.to_string())]].concat())
+}
+
+async fn wait(writes: Writes) -> Result<Written, ClientError> {
     let mut ends = Vec::new();
-    for (store, deliveries) in writes {
+    for (own_log, deliveries) in writes {
         let last = deliveries.wait().await?.filter(|last| last.offset >= 0);
-        ends.extend(store.zip(last.map(|last| last.offset + 1)));
+        ends.extend(own_log.map(|topic| (topic, last.map(|last| last.offset + 1))));
     }
     Ok(ends)
 }
 
+fn changelog_ends(description: &Description, written: Written) -> Vec<(StoreId, i64)> {
+    let store = |topic: TopicId| description.stores.iter().position(|store| store.topic == topic);
+    written.into_iter().filter_map(|(topic, end)| store(topic).zip(end)).collect()
+}
+
 /// The offsets of each task's last bundle.
-fn offsets(instance: &Instance, round: &[Pending]) -> Offsets {
+fn offsets(instance: &Instance, round: &[Pending], ends: &BTreeMap<TaskId, LogEnds>) -> Offsets {
     let description = instance.context.topology.description();
     let mut offsets = BTreeMap::new();
     for Pending { link, bundle, .. } in round {
@@ -214,18 +243,14 @@ fn offsets(instance: &Instance, round: &[Pending]) -> Offsets {
                 link.task.partition,
             );
             let id = instance.layout.topic(&partition.topic).id;
-            offsets.insert(
-                partition,
-                CommittedOffset {
-                    metadata: match id.is_zero() {
-                        true => bundle.metadata.clone(),
-                        false => {
-                            with_topic_id(&bundle.metadata, instance.layout.lineages.origin(id))
-                        }
-                    },
-                    ..CommittedOffset::at(*offset)
-                },
-            );
+            let mut metadata = match id.is_zero() {
+                true => bundle.metadata.clone(),
+                false => with_topic_id(&bundle.metadata, instance.layout.lineages.origin(id)),
+            };
+            if let Some(ends) = ends.get(&link.task) {
+                ends.append_to(&mut metadata);
+            }
+            offsets.insert(partition, CommittedOffset { metadata, ..CommittedOffset::at(*offset) });
         }
     }
     offsets

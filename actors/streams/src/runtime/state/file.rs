@@ -11,6 +11,7 @@ use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefini
 use serde::{Deserialize, Serialize};
 
 use super::backend::Backend;
+use super::expiry::Spans;
 use super::runs::{Merge, Runs};
 use super::{Committed, Log};
 use crate::StoreId;
@@ -30,6 +31,11 @@ pub(super) struct Table {
 }
 
 impl Table {
+    /// Empty if there are no rows.
+    pub(super) fn last_key(&self) -> &[u8] {
+        self.rows.as_ref().map_or(&[], |(_, last)| last.as_slice())
+    }
+
     /// Returns the rows unless all of them are before `key`. Windows and joins mostly read recent times, which are.
     pub(super) fn reaching(&self, key: &[u8]) -> Option<&ReadOnlyTable<Raw, Raw>> {
         let (rows, last) = self.rows.as_ref()?;
@@ -46,11 +52,17 @@ pub(super) struct Checkpoint {
     format: u32,
     pub(super) complete_at_ms: i64,
     pub(super) positions: Vec<Position>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) spans: BTreeMap<String, Spans>,
 }
 
 impl Checkpoint {
-    pub(super) fn new(positions: Vec<Position>, complete_at_ms: i64) -> Self {
-        Self { format: FORMAT, complete_at_ms, positions }
+    pub(super) fn new(
+        positions: Vec<Position>,
+        complete_at_ms: i64,
+        spans: BTreeMap<String, Spans>,
+    ) -> Self {
+        Self { format: FORMAT, complete_at_ms, positions, spans }
     }
 }
 
@@ -141,7 +153,9 @@ impl StateFile {
         guarded(|| {
             let database = Database::builder()
                 .set_cache_size(cache_bytes)
-                .create_with_backend(Backend(file))?;
+                // Also to read only the checkpoint: without it, a corrupt page can make redb abort the process.
+                .set_check_integrity_on_open(!is_new)
+                .create_with_backend(Backend::new(file))?;
             Ok(Self { database })
         })
     }
@@ -193,7 +207,7 @@ impl StateFile {
     ) -> Result<(), FileError> {
         guarded(|| {
             let mut transaction = self.database.begin_write()?;
-            // Saves the allocator's state, so that opening the file after a crash does not read all of it.
+            // Saves the allocator's state, so that the file needs no repair after a crash.
             transaction.set_quick_repair(true);
             for (store, name) in stores(logs) {
                 let mut table =

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crc32fast::Hasher;
 use odeon_kernel::{DiskFile, OpenMode, SharedDisk};
 
 use super::changes::{Changes, SmallBytes};
@@ -26,8 +27,8 @@ pub(super) struct Runs {
     path: PathBuf,
     file: Option<Arc<dyn DiskFile>>,
     length: u64,
-    /// Where each store's rows are in each run, oldest run first.
-    runs: Vec<BTreeMap<StoreId, Range<u64>>>,
+    /// Where each store's rows are in each run, and their checksum, oldest run first.
+    runs: Vec<BTreeMap<StoreId, (Range<u64>, u32)>>,
 }
 
 impl Runs {
@@ -56,7 +57,7 @@ impl Runs {
         };
         let (mut run, mut buffer) = (BTreeMap::new(), Vec::new());
         for (store, changes) in stores {
-            let start = self.length;
+            let (start, mut hasher) = (self.length, Hasher::new());
             for (index, (key, value)) in changes.iter().enumerate() {
                 for field in [Some(&**key), value.as_deref()] {
                     buffer.extend(field.map_or(DELETION, |field| field.len() as u32).to_be_bytes());
@@ -65,10 +66,11 @@ impl Runs {
                 if buffer.len() >= 8 * BUFFER_BYTES || index + 1 == changes.len() {
                     file.write_all_at(&[IoSlice::new(&buffer)], self.length)?;
                     self.length += buffer.len() as u64;
+                    hasher.update(&buffer);
                     buffer.clear();
                 }
             }
-            run.insert(*store, start..self.length);
+            run.insert(*store, (start..self.length, hasher.finalize()));
         }
         self.runs.push(run);
         Ok(())
@@ -82,11 +84,15 @@ impl Runs {
     ) -> io::Result<Merge<'a>> {
         let mut sources = Vec::from_iter(newest.map(|changes| Source::Memory(changes.iter())));
         let ranges = self.runs.iter().rev().filter_map(|run| run.get(&store));
-        for (range, file) in ranges.filter_map(|range| Some((range.clone(), self.file.as_deref()?)))
+        for ((range, checksum), file) in
+            ranges.filter_map(|range| Some((range.clone(), self.file.as_deref()?)))
         {
             let left = range.end - range.start;
             sources.push(Source::File(
-                BufReader::with_capacity(BUFFER_BYTES, Section { file, range }),
+                BufReader::with_capacity(
+                    BUFFER_BYTES,
+                    Section { file, range, checksum, hasher: Hasher::new() },
+                ),
                 left,
             ));
         }
@@ -107,6 +113,9 @@ impl Runs {
 struct Section<'a> {
     file: &'a dyn DiskFile,
     range: Range<u64>,
+    /// Checked at the end of the range, which is before the merged rows are committed.
+    checksum: u32,
+    hasher: Hasher,
 }
 
 impl Read for Section<'_> {
@@ -114,6 +123,13 @@ impl Read for Section<'_> {
         let length = (self.range.end - self.range.start).min(buffer.len() as u64) as usize;
         let read = self.file.read_at(&mut buffer[..length], self.range.start)?;
         self.range.start += read as u64;
+        self.hasher.update(&buffer[..read]);
+        if self.range.is_empty() && self.hasher.clone().finalize() != self.checksum {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "a sorted run does not match its checksum",
+            ));
+        }
         Ok(read)
     }
 }

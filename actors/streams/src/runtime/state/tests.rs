@@ -173,6 +173,99 @@ fn a_file_with_a_corrupt_header_or_without_its_end_is_discarded() {
     }
 }
 
+/// Changes a bit wherever a file has this text.
+fn flip(spec: &StateSpec, path: &Path, text: &[u8]) {
+    let file = spec.directory.disk().open(path, OpenMode::ReadWrite).unwrap();
+    let mut bytes = vec![0; file.len().unwrap() as usize];
+    file.read_at(&mut bytes, 0).unwrap();
+    for (at, _) in bytes.windows(text.len()).enumerate().filter(|(_, found)| *found == text) {
+        file.write_all_at(&[IoSlice::new(&[text[0] ^ 1])], at as u64).unwrap();
+    }
+}
+
+#[test]
+fn a_closed_file_with_a_flipped_bit_in_a_key_or_a_value_is_discarded() {
+    for text in ["keyvalue", "value"] {
+        let spec = spec();
+        write_one_row(&spec);
+        flip(&spec, &spec.path(), text.as_bytes());
+        assert_is_discarded(&spec);
+    }
+}
+
+proptest::proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(8))]
+
+    #[test]
+    fn after_any_changed_byte_a_file_has_its_rows_or_is_discarded(seed in 0..u64::MAX) {
+        let (spec, rng) = (spec(), odeon_kernel::Rng::from_seed(seed));
+        write_one_row(&spec);
+        let positions = TaskState::open(spec.clone(), 0).unwrap().positions().to_vec();
+        assert!(positions[0].is_some());
+        let file = spec.directory.disk().open(&spec.path(), OpenMode::ReadWrite).unwrap();
+        let mut bytes = vec![0; file.len().unwrap() as usize];
+        file.read_at(&mut bytes, 0).unwrap();
+        let used = Vec::from_iter((0..bytes.len()).filter(|at| ![0, 0xff].contains(&bytes[*at])));
+        let at =
+            (used[rng.below(used.len() as u64) as usize] + rng.below(4) as usize) % bytes.len();
+        file.write_all_at(&[IoSlice::new(&[bytes[at] ^ (1 << rng.below(8))])], at as u64).unwrap();
+        let state = TaskState::open(spec.clone(), 0).unwrap();
+        let row = locks::read(&spec.view).get(0, b"key").unwrap();
+        let expected =
+            if state.was_discarded { (None, None) } else { (positions[0], Some("value".into())) };
+        assert_eq!((state.positions()[0], row), expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_an_open_file_fails_the_read_and_deletes_the_file() {
+    let spec = spec();
+    let mut state = TaskState::open(spec.clone(), 0).unwrap();
+    let value = Bytes::from(format!("{:1000}", "value"));
+    state.apply(
+        &bundle((0..1000).map(|row| (key(row), Some(value.clone()))).collect(), None),
+        &[(0, 1)],
+    );
+    state.checkpoint(0).unwrap();
+    flip(&spec, &spec.path(), b"value");
+    assert!(locks::read(&spec.view).scan(0, &[], None, usize::MAX).is_err());
+    drop(state);
+    assert!(!spec.has_file());
+}
+
+#[test]
+fn a_flipped_bit_in_a_sorted_run_fails_the_restore() {
+    let spec = spec();
+    let mut state = TaskState::open(spec.clone(), 0).unwrap();
+    state.apply(&one_row(), &[(0, 1)]);
+    state.spill_if_full(1, 0).unwrap();
+    flip(&spec, &spec.runs_path(), b"value");
+    assert!(state.finish_restore(0).is_err());
+}
+
+#[test]
+fn a_changelog_is_purged_only_after_its_windows_expire_also_with_a_file_that_has_no_spans() {
+    for retention_ms in [None, Some(1)] {
+        let mut spec = spec();
+        spec.logs[0].retention_ms = retention_ms;
+        let mut state = TaskState::open(spec.clone(), 0).unwrap();
+        state.apply(&bundle([(key(9), Some(Bytes::new()))].into(), None), &[(0, 42)]);
+        state.checkpoint(0).unwrap();
+        drop(state);
+        spec.logs[0].retention_ms = Some(1);
+        let mut state = TaskState::open(spec.clone(), 0).unwrap();
+        let json = serde_json::to_string(&state.next_checkpoint()).unwrap();
+        assert!(
+            json.ends_with(r#""spans":{"counts":[{"end":42,"written_at_ms":0,"time":9}]}}"#),
+            "{json}"
+        );
+        state.apply(&bundle(BTreeMap::new(), Some(9)), &[]);
+        assert!(state.take_expired(9 * DAY_MS).is_empty());
+        state.apply(&bundle(BTreeMap::new(), Some(10)), &[]);
+        assert_eq!(state.take_expired(9 * DAY_MS), [(spec.logs[0].partition.clone(), 42)]);
+    }
+}
+
 /// Format 1, as the tables that a file must have. redb's own format is pinned by its exact version.
 #[test]
 fn a_file_of_format_1_is_read() {
@@ -182,7 +275,8 @@ fn a_file_of_format_1_is_read() {
     );
     let spec = spec();
     let file = spec.directory.disk().open(&spec.path(), OpenMode::Create).unwrap();
-    let database = redb::Database::builder().create_with_backend(backend::Backend(file)).unwrap();
+    let database =
+        redb::Database::builder().create_with_backend(backend::Backend::new(file)).unwrap();
     let transaction = database.begin_write().unwrap();
     let meta = redb::TableDefinition::<&str, &[u8]>::new("meta");
     transaction.open_table(meta).unwrap().insert("checkpoint", CHECKPOINT.as_bytes()).unwrap();

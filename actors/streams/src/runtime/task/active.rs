@@ -11,6 +11,7 @@ use odeon_kernel::{locks, watch};
 use tokio::sync::{mpsc, oneshot};
 
 use super::attempts::Attempts;
+use super::consistency::{self, Baseline};
 use super::follower::Follower;
 use super::processing::{Goal, Processing, Wait};
 use super::{Role, Stored, positions, role};
@@ -20,9 +21,10 @@ use crate::durable::wire::key_text;
 use crate::engine::{Engine, Watermark};
 use crate::runtime::committer::{Link, Outcome, Request, is_about_a_record};
 use crate::runtime::instance::{Instance, until};
+use crate::runtime::log_ends::LogEnds;
 use crate::runtime::reader::{self, Feed};
 use crate::runtime::state::TaskState;
-use crate::runtime::{Phase, topic_configs};
+use crate::runtime::{Guarantee, Phase, topic_configs};
 use crate::{Error, TaskId};
 
 /// A turn that takes this long is reported.
@@ -81,7 +83,7 @@ async fn run_once(
     attempts: &mut Attempts,
 ) -> Result<(), Error> {
     let instance = &stored.instance;
-    let (mut processing, feed) = tokio::select! {
+    let (mut processing, feed, log_ends) = tokio::select! {
         biased;
         () = instance.until_assignment(|assignment| role(assignment, id) != Role::Active(ownership)) => return Ok(()),
         started = Box::pin(start(stored, id)) => started?,
@@ -89,7 +91,7 @@ async fn run_once(
     instance.report(id, |report| (report.status.phase, report.status.lag) = (Phase::Running, None));
     processing.engine.actors().search = search;
     attempts.attach(processing.engine.actors());
-    let (link, outcomes) = Link::new(id, ownership);
+    let (link, outcomes) = Link::new(id, ownership, log_ends);
     let mut active = Active {
         stored,
         instance,
@@ -124,7 +126,7 @@ async fn run_once(
 ///
 /// The order matters. Reading the committed offsets waits for a previous owner's open transaction, and that owner can
 /// commit no other, because the group has a new generation. So the changelogs' ends, read afterwards, are final.
-async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error> {
+async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed, LogEnds), Error> {
     let instance = &stored.instance;
     let (topology, counts) = (&instance.context.topology, &instance.layout.counts);
     let description = topology.description();
@@ -133,9 +135,16 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
     instance.committer.send(Request::Barrier(reply));
     barrier.await.map_err(|_| Error::Runtime("the committer has stopped".to_owned()))?;
 
-    let found = Box::pin(positions::find(instance, id)).await?;
+    let mut found = Box::pin(positions::find(instance, id)).await?;
+    let mut baseline = Baseline::default();
     if instance.is_stateful(id) {
         Follower::start(stored).await?.catch_up().await?;
+        if instance.config().guarantee == Guarantee::ExactlyOnce {
+            baseline = Box::pin(consistency::establish(stored, id, &found)).await?;
+        }
+    }
+    if let (Some(offset), [(_, _, position)]) = (baseline.position, &mut found.sources[..]) {
+        *position = offset;
     }
     until(&instance.global_lag, |lag| *lag == 0).await;
 
@@ -160,6 +169,12 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
     if let Some(end) = commands_end {
         engine.actors().calls.start_at(end);
     }
+    if let Some((requests, fork)) = baseline.fork {
+        engine.set_last_command(requests, fork.last);
+    }
+    if baseline.must_commit {
+        engine.commit_positions();
+    }
     engine.expect_watermarks();
     engine.hold_time(topology.upstream(id.sub_topology, counts).holds_time);
     instance.report(id, |report| report.has_misplaced_keys = engine.has_misplaced_keys());
@@ -168,6 +183,7 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
     Ok((
         Processing::new(engine, &positions, found.must_commit),
         reader::subscribe(&instance.reader, found.sources),
+        baseline.ends,
     ))
 }
 
@@ -319,6 +335,11 @@ impl Active<'_> {
             for (bundle, ends) in committed {
                 state.apply(&bundle, &ends);
                 state.mark_complete(now);
+            }
+            for (partition, offset) in state.take_expired(now) {
+                if instance.layout.config(&partition.topic).is_purged {
+                    locks::lock(&instance.purgeable).insert(partition, offset);
+                }
             }
             state.checkpoint_if_due(limit, instance.config().checkpoint_interval, now)?;
             let turn = processing.turn(

@@ -8,27 +8,34 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_kernel::task::catch_panic;
 use odeon_kernel::{Clock, TaskGuard};
-use tokio::sync::{Mutex, Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::{Mutex, Notify, Semaphore, SemaphorePermit, mpsc};
 use tracing::Instrument;
 
 use super::{Role, role};
-use crate::TaskId;
 use crate::durable::activity::{Activity, Ended, Started, Work};
-use crate::durable::call::{Run, Service, TimedOut};
+use crate::durable::call::{Notice, Output, Run, Service, TimedOut};
 use crate::durable::call_queue::Pacer;
 use crate::durable::wire::key_text;
 use crate::runtime::instance::{Context, Instance};
+use crate::{BoxError, TaskId};
 
 /// A service as one instance runs it. All its tasks share the permits.
 pub(in crate::runtime) struct Runner {
     service: Arc<Service>,
     run: Run,
     permits: Semaphore,
+    /// The free memory for asks that wait for a later reply, in bytes.
+    parking: Semaphore,
     /// The rate limit by which the tasks choose attempts.
     choices: Arc<Pacer>,
     /// The same for their starts, which a slow commit or a wait for permits would bring together.
     starts: StartLimit,
 }
+
+/// The most memory for the asks of one service that wait for a later reply.
+const MAX_PARKED_BYTES: usize = 64 << 20;
+/// An estimate for one of them, without the copies of its argument and headers.
+const PARKED_OVERHEAD: usize = 6 << 10;
 
 /// How late an attempt may start without delaying the next. Otherwise the resolution of timers would lower the rate.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
@@ -63,6 +70,7 @@ impl Runner {
             service: Arc::clone(service),
             run: (service.open)(&context.client),
             permits: Semaphore::new(service.policy.concurrency),
+            parking: Semaphore::new(MAX_PARKED_BYTES),
             choices: Arc::default(),
             starts: StartLimit::default(),
         };
@@ -78,6 +86,17 @@ impl Runner {
         }
         permit
     }
+
+    /// Reserves the memory of an ask that waits without a slot.
+    fn park(&self, started: &Started) -> Result<SemaphorePermit<'_>, BoxError> {
+        let headers = started.attempt.headers.iter();
+        let headers = headers.map(|one| one.key.len() + one.value.as_ref().map_or(0, Bytes::len));
+        let bytes = PARKED_OVERHEAD + 4 * (started.argument.len() + headers.sum::<usize>());
+        let permit = self.parking.try_acquire_many(bytes.min(MAX_PARKED_BYTES) as u32);
+        permit.map_err(|_| {
+            "the actor replies later, and too many asks of this host already wait".into()
+        })
+    }
 }
 
 /// The attempts of one ownership of a task. They outlive its engine.
@@ -87,6 +106,8 @@ pub(super) struct Attempts {
     ownership: u64,
     /// By their rows, until the engine gets their outcome.
     running: BTreeMap<Bytes, TaskGuard<()>>,
+    /// Those of them that wait without a slot.
+    parked: BTreeMap<Bytes, Started>,
     sender: mpsc::UnboundedSender<Ended>,
     /// The engine limits the attempts that have started and whose end it has not seen.
     pub(super) ended: mpsc::UnboundedReceiver<Ended>,
@@ -100,6 +121,7 @@ impl Attempts {
             id,
             ownership,
             running: BTreeMap::new(),
+            parked: BTreeMap::new(),
             sender,
             ended,
         }
@@ -110,23 +132,38 @@ impl Attempts {
         let runners = self.instance.runners.iter();
         actors.calls.pacers = runners.map(|one| Arc::clone(&one.choices)).collect();
         actors.calls.inherited = self.running.keys().cloned().collect();
+        actors.ended.extend(self.parked.values().map(parked));
     }
 
     /// Drops and starts the attempts of a committed bundle. None starts once the task is to stop.
     pub(super) fn apply(&mut self, work: &Work) {
         for row in &work.cancelled {
             self.running.remove(row);
+            self.parked.remove(row);
         }
         for started in work.started.iter().cloned() {
             let (instance, sender) = (Arc::clone(&self.instance), self.sender.clone());
             let (id, active, row) = (self.id, Role::Active(self.ownership), started.row.clone());
             let run = async move {
-                let _permit = tokio::select! {
+                let permit = tokio::select! {
                     biased;
                     () = instance.until_assignment(|assignment| role(assignment, id) != active) => return,
                     permit = instance.runners[started.service].admit(&instance) => permit,
                 };
-                drop(sender.send(attempt(&instance, started).await));
+                let waits = Arc::new(Notify::new());
+                let park = async {
+                    waits.notified().await;
+                    let _memory = instance.runners[started.service].park(&started)?;
+                    drop(permit);
+                    drop(sender.send(parked(&started)));
+                    std::future::pending::<Result<Output, BoxError>>().await
+                };
+                let result = tokio::select! {
+                    biased;
+                    result = attempt(&instance, &started, Arc::clone(&waits)) => result,
+                    result = park => result,
+                };
+                drop(sender.send((started, result)));
             };
             self.running.insert(row, TaskGuard::spawn(run));
         }
@@ -136,13 +173,25 @@ impl Attempts {
     pub(super) fn deliver(&mut self, first: Option<Ended>, actors: &mut Activity) {
         let others = std::iter::from_fn(|| self.ended.try_recv().ok());
         for ended in first.into_iter().chain(others) {
-            self.running.remove(&ended.0.row);
+            let (started, result) = &ended;
+            let notice = result.as_ref().err().and_then(|error| error.downcast_ref::<Notice>());
+            if !matches!(notice, Some(Notice::Parked)) {
+                self.running.remove(&started.row);
+                self.parked.remove(&started.row);
+            } else if self.running.contains_key(&started.row) {
+                self.parked.insert(started.row.clone(), started.clone());
+            }
             actors.ended.push(ended);
         }
     }
 
+    /// A parked ask does not delay a stop: the next owner repeats it with its request id.
     pub(super) fn is_busy(&self) -> bool {
-        self.running.values().any(|attempt| !attempt.is_finished())
+        self.running.len() > self.parked.len()
+            && self
+                .running
+                .iter()
+                .any(|(row, attempt)| !attempt.is_finished() && !self.parked.contains_key(row))
     }
 
     /// Whether any task that is to stop has running attempts. Those tasks move together, and may ask each other, so
@@ -157,6 +206,7 @@ impl Attempts {
 
     pub(super) fn drop_all(&mut self) {
         self.running.clear();
+        self.parked.clear();
     }
 }
 
@@ -166,10 +216,18 @@ impl Drop for Attempts {
     }
 }
 
-async fn attempt(instance: &Instance, started: Started) -> Ended {
+fn parked(started: &Started) -> Ended {
+    (started.clone(), Err(Notice::Parked.into()))
+}
+
+async fn attempt(
+    instance: &Instance,
+    started: &Started,
+    waits: Arc<Notify>,
+) -> Result<Output, BoxError> {
     let Runner { service, run, .. } = &instance.runners[started.service];
     if instance.now_ms() >= started.deadline {
-        return (started, Err("it waited for other calls until its deadline".into()));
+        return Err(Notice::Overdue.into());
     }
     let span = tracing::info_span!(
         "call",
@@ -179,13 +237,12 @@ async fn attempt(instance: &Instance, started: Started) -> Ended {
         idempotency_key = started.attempt.idempotency_key,
         traceparent = started.attempt.header("traceparent"),
     );
-    let call = catch_panic(async { run(&started.argument, started.attempt.clone()).await });
-    let result = match instance.within(service.policy.timeout, call.instrument(span)).await {
+    let call = catch_panic(async { run(&started.argument, started.attempt.clone(), waits).await });
+    match instance.within(service.policy.timeout, call.instrument(span)).await {
         Some(Ok(result)) => result,
         Some(Err(panic)) => Err(format!("the service panicked: {panic}").into()),
         None => Err(TimedOut(service.policy.timeout).into()),
-    };
-    (started, result)
+    }
 }
 
 #[cfg(test)]

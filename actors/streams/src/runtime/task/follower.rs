@@ -50,7 +50,7 @@ impl<'a> Follower<'a> {
         let kept_since = |log: &Log| {
             instance
                 .now_ms()
-                .saturating_sub(instance.layout.delete_retention_ms(&log.partition.topic))
+                .saturating_sub(instance.layout.config(&log.partition.topic).delete_retention_ms)
         };
         let tombstones_since: Vec<i64> = logs.iter().map(kept_since).collect();
         let check = move |state: &mut TaskState, now| {

@@ -5,8 +5,9 @@ use odeon_client::{ConsumedRecord, Record};
 use super::RedriveArgs;
 
 const STREAMS: &str = "__streams.errors.";
-/// The prefixes of the headers that durable actors and Streams, typed consumers and pools, and queues add.
-const PREFIXES: [&str; 3] = [STREAMS, "__consumer.errors.", "__dlq.errors."];
+const CONNECT: &str = "__connect.errors.";
+/// The prefixes of the headers that durable actors and Streams, typed consumers and pools, queues, and Connect add.
+const PREFIXES: [&str; 4] = [STREAMS, "__consumer.errors.", "__dlq.errors.", CONNECT];
 
 pub(super) fn header<'a>(letter: &'a ConsumedRecord, name: &str) -> Option<&'a str> {
     str::from_utf8(letter.header(name)?).ok()
@@ -25,13 +26,21 @@ pub(super) fn field<'a>(letter: &'a ConsumedRecord, name: &str) -> Option<&'a st
 
 /// Returns the record to send for a letter, or why there is none.
 pub(super) fn restore(letter: &ConsumedRecord, args: &RedriveArgs) -> Result<Record, &'static str> {
-    let prefix = writer(letter).ok_or("not a dead letter")?;
+    let prefix = writer(letter).ok_or(
+        "not a dead letter, or from a sink without errors.deadletterqueue.context.headers.enable",
+    )?;
     let own = |name: &str| field(letter, name);
     if letter.key.is_none() && letter.value.is_none() {
         return Err("without a key or a value");
     }
     if header(letter, "odeon-call").is_some() {
         return Err("the argument of a call");
+    }
+    if prefix == CONNECT && own("truncated.from.bytes").is_some() {
+        return Err("truncated");
+    }
+    if prefix == CONNECT && own("offset").is_none() {
+        return Err("the unconverted input of a source connector");
     }
     let actors = args.name.strip_suffix("-dead-letters").filter(|_| prefix == STREAMS);
     let commands = actors.map(|name| format!("{name}-commands"));

@@ -5,15 +5,13 @@ use std::time::Duration;
 use odeon_kernel::{Clock, SystemClock};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::Failure;
-
 /// How long further signals are ignored. A supervisor that signals a process and then its group sends two, and the
 /// second must not abort the shutdown.
 const REPEAT_WINDOW: Duration = Duration::from_secs(1);
 
 /// The requests to stop the process.
 #[derive(Debug)]
-pub(super) struct Interrupts {
+pub struct Interrupts {
     interrupt: Signal,
     terminate: Signal,
     clock: SystemClock,
@@ -22,7 +20,7 @@ pub(super) struct Interrupts {
 
 impl Interrupts {
     /// Installs the handlers, after which the signals no longer end the process by themselves.
-    pub(super) fn new() -> Result<Self, Failure> {
+    pub fn new() -> std::io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
@@ -32,9 +30,10 @@ impl Interrupts {
     }
 
     /// Waits for the next request, and returns the name of its signal. Cancel safe.
-    pub(super) async fn next(&mut self) -> &'static str {
+    pub async fn next(&mut self) -> &'static str {
         loop {
             let name = tokio::select! {
+                biased;
                 _ = self.interrupt.recv() => "SIGINT",
                 _ = self.terminate.recv() => "SIGTERM",
             };

@@ -1,9 +1,7 @@
-//! Recognises the fields of a change event that stand for an unchanged TOAST value. The sink never writes them.
+//! Recognises the fields of a change event that stand for an unchanged TOAST value. Sinks never write them.
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE, Engine};
 use odeon_connect::{Record, Value};
-
-use crate::dialect::hex;
 
 /// Names a field whose type cannot hold the placeholder.
 const FIELD_HEADER: &str = "__odeon.unavailable";
@@ -13,35 +11,38 @@ const REREAD_HEADER: &str = "__odeon.reread";
 const DEFAULT_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
 
 /// The fields that the record's headers mark as unavailable. A header converter may have parsed a name as a number.
-pub(super) fn marked_fields(record: &Record) -> Vec<String> {
+pub fn marked_fields(record: &Record) -> Vec<String> {
     let headers = record.headers.iter().filter(|header| header.key == FIELD_HEADER);
     let name = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
     headers.map(|header| name(&header.data.value)).collect()
 }
 
-pub(super) fn will_be_reread(record: &Record) -> bool {
+/// Whether the source will send the whole row after this record.
+pub fn will_be_reread(record: &Record) -> bool {
     record.headers.iter().any(|header| header.key == REREAD_HEADER)
 }
 
 /// The value of `unavailable.value.placeholder`. An empty one matches nothing.
 #[derive(Debug)]
-pub(super) struct Placeholder {
+pub struct Placeholder {
     text: String,
     /// Its other forms in a string: bytes without a schema or in a `binary.handling.mode`, and an `hstore` as JSON.
     encoded: [String; 4],
 }
 
 impl Placeholder {
-    pub(super) const DEFAULT: &str = "__debezium_unavailable_value";
+    /// Debezium's default.
+    pub const DEFAULT: &str = "__debezium_unavailable_value";
 
-    pub(super) fn new(text: &str) -> Self {
+    /// Prepares the forms of `text`.
+    pub fn new(text: &str) -> Self {
         let hstore = format!(r#"{{"{text}":"{text}"}}"#);
         Self {
             text: text.into(),
             encoded: [
                 BASE64_STANDARD.encode(text),
                 BASE64_URL_SAFE.encode(text),
-                hex(text.as_bytes()),
+                text.bytes().map(|byte| format!("{byte:02x}")).collect(),
                 hstore,
             ],
         }
@@ -49,7 +50,7 @@ impl Placeholder {
 
     /// Debezium gives the placeholder the column's type. An array of integers has its bytes, another array has it as
     /// the only item, and a map as the only key.
-    pub(super) fn matches(&self, value: &Value) -> bool {
+    pub fn matches(&self, value: &Value) -> bool {
         match value {
             _ if self.text.is_empty() => false,
             Value::String(text) => {

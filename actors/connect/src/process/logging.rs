@@ -10,23 +10,17 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
-use super::Failure;
 use super::printable::printable;
 
 mod levels;
 
 use levels::Levels;
 
-/// A node logs its activity; a client command logs only warnings and errors.
-const NODE: &str = "warn,odeon=info,openraft=error";
-const CLIENT: &str = "warn";
-
-/// Starts logging for this process.
-pub(super) fn start(is_node: bool) -> Result<(), Failure> {
+/// Starts logging for this process, unless it has a subscriber. `default` applies without `RUST_LOG`.
+pub fn start(default: &str) -> Result<(), String> {
     let directives = std::env::var("RUST_LOG").ok().filter(|text| !text.trim().is_empty());
-    let default = if is_node { NODE } else { CLIENT };
     let directives = directives.as_deref().unwrap_or(default);
-    let invalid = |error| Failure::usage(format!("RUST_LOG is not valid: {error}"));
+    let invalid = |error| format!("RUST_LOG is not valid: {error}");
     EnvFilter::try_new(directives).map_err(invalid)?;
     let levels = Levels::new(directives);
     let filter = EnvFilter::try_new(levels.directives()).map_err(invalid)?;
@@ -39,7 +33,9 @@ pub(super) fn start(is_node: bool) -> Result<(), Failure> {
         .with_ansi(std::io::stderr().is_terminal())
         .with_filter_reloading();
     let handle = subscriber.reload_handle();
-    subscriber.init();
+    if subscriber.try_init().is_err() {
+        return Ok(());
+    }
     log_levels::install(ProcessLevels {
         levels: Mutex::new(levels),
         apply: Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string())),

@@ -12,7 +12,7 @@ fn is_unsafe(character: char) -> bool {
 }
 
 /// Returns the text as one line, with escapes such as `\n` and `\u{1b}`.
-pub(super) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
         match is_unsafe(character) {
@@ -24,13 +24,13 @@ pub(super) fn printable(text: &str) -> String {
 }
 
 /// Like [`printable`], but keeps the line breaks.
-pub(super) fn printable_lines(text: &str) -> String {
+pub fn printable_lines(text: &str) -> String {
     let lines: Vec<_> = text.split('\n').map(printable).collect();
     lines.join("\n")
 }
 
 /// Returns the value as JSON on one line, with `\uXXXX` also for the unsafe characters that JSON allows.
-pub(super) fn printable_json(value: &serde_json::Value) -> String {
+pub fn printable_json(value: &serde_json::Value) -> String {
     let mut shown = String::new();
     for character in value.to_string().chars() {
         if is_unsafe(character) {

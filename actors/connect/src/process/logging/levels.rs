@@ -13,7 +13,7 @@ const LISTED: &str = "root odeon odeon::node odeon_actors odeon_actors::broker o
     odeon_actors::transaction odeon_client odeon_connect odeon_connect_cdc odeon_connect_http odeon_connect_mqtt \
     odeon_connect_mysql odeon_connect_postgres odeon_connect_s3 odeon_connect_search odeon_connect_sql odeon_console \
     odeon_gateway odeon_kernel odeon_log odeon_mesh odeon_node::node odeon_quorum odeon_security openraft ractor \
-    ractor_cluster";
+    ractor_cluster odeon_connect_copy";
 /// The crates that `odeon-actors` consists of. A logger `odeon_actors::MODULE` covers that module in any of them.
 const ACTOR_CRATES: [&str; 4] =
     ["odeon_actors", "odeon_actors_controller", "odeon_actors_partition", "odeon_actors_group"];
