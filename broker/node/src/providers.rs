@@ -69,7 +69,13 @@ mod tests {
 
     #[test]
     fn quotes_around_an_invalid_value_are_named() {
-        let properties = [("auto.create.topics.enable".to_owned(), "\"false\"".to_owned())];
+        let properties = [
+            ("auto.create.topics.enable", "\"false\""),
+            ("controller.listener.names", "C"),
+            ("node.id", "1"),
+            ("process.roles", "broker"),
+        ]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()));
         let error = resolve_config(&properties.into()).err().unwrap();
         assert!(error.message.ends_with("so remove them"), "{error}");
     }

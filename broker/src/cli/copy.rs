@@ -26,6 +26,8 @@ mod wait;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// When an idle copy first gets a request again that has no result.
+const REPEAT_AFTER: Duration = Duration::from_secs(30);
 /// This many names fit into a signal.
 const MAX_REQUESTED: usize = 50;
 const EXIT_DIFFERENT: u8 = 3;
@@ -207,7 +209,17 @@ fn pass(args: &PassArgs, kind: &str, goal: fn(u64) -> Goal) -> Result<(), Failur
     }
     // The source may find further tables, which the request has missed.
     let mut requested = BTreeSet::from_iter(status.tables.into_iter().map(|one| one.table));
+    let (clock, mut repeat_at) = (SystemClock::new(), REPEAT_AFTER);
     wait::for_goal(&api, &args.copy, &tables, goal(ticket), |status| {
+        // A gap in a topic may have taken the pass's start, and its ticket with it.
+        if clock.monotonic() >= repeat_at
+            && status.tables.iter().all(|one| show::rows_done(one).is_none())
+        {
+            repeat_at = clock.monotonic() * 2;
+            for one in status.tables.iter().filter(|one| goal(ticket).result(one).is_none()) {
+                requested.remove(&one.table);
+            }
+        }
         let names = status.tables.iter().filter(|one| !status::is_stuck(one)).map(|one| &one.table);
         let new = Vec::from_iter(
             names.filter(|one| !requested.contains(*one)).take(MAX_REQUESTED).cloned(),
@@ -239,6 +251,7 @@ fn approve(args: &ApproveArgs) -> Result<(), Failure> {
             &json!({"type": "approve", "table": table.table, "token": table.approval}),
         )?;
     }
+    wait::for_approvals(&api, &args.copy, &status.tables)?;
     args.copy.report(
         "approved",
         &format!("approved {count}; `odeon copy status {name}` shows the result"),

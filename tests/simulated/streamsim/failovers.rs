@@ -256,6 +256,35 @@ fn changelogs_behind_their_offsets_stop_the_task_and_no_command_is_skipped() {
 }
 
 #[test]
+fn a_changelog_that_is_long_enough_but_lacks_its_last_row_stops_the_task() {
+    // The committed row's offset has a transaction marker, or another row.
+    for (shift, flip) in [(1_u64, 0_u64), (0, 1)] {
+        simulate(1, 0, async move |simulation| {
+            Box::pin(serve(&simulation, &keys("first", 1))).await;
+            let offsets = simulation.client.admin().group_offsets("customers").await.unwrap();
+            for (at, commit) in offsets {
+                let words = Vec::from_iter(commit.metadata.split(' ').map(|word| {
+                    let parts = Vec::from_iter(word.split(':'));
+                    let [name, end, sum] = parts[..] else { return word.to_owned() };
+                    let [end, sum] = [end, sum].map(|hex| u64::from_str_radix(hex, 16).unwrap());
+                    format!("{name}:{:x}:{:x}", end + shift, sum ^ flip)
+                }));
+                let mut request =
+                    commit_request("customers", None, (&at.topic, at.partition), commit.offset);
+                request.topics[0].partitions[0].committed_metadata = Some(words.join(" "));
+                let response =
+                    simulation.cluster.client("backup").call(1, 9, &request).await.unwrap();
+                assert_eq!(response.topics[0].partitions[0].error_code, 0);
+            }
+            let host = Box::pin(Customer::<Cart>::start(simulation.site("restored"))).await;
+            assert!(stopped_tasks(&simulation, &host).await > 0);
+            assert!(format!("{:?}", host.application.status()).contains("lacks committed changes"));
+            Box::pin(accept(&simulation, "customers", &host)).await;
+        });
+    }
+}
+
+#[test]
 fn compaction_purged_commands_and_reset_or_deleted_offsets_stop_no_task() {
     simulate(1, 0, async |simulation| {
         let admin = simulation.client.admin();

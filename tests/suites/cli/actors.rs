@@ -147,7 +147,12 @@ async fn accept_a_torn_state(shell: &Shell, client: &Client, tills: &Durable<Til
     assert!(format!("{:?}", host.status()).contains("`odeon actor accept tills`"));
     assert!(shell.ok("actor accept tills", "").contains("would accept the state of 1 task"));
     assert_eq!(report()["is_accepted"], false);
+    for list in ["actor list", "actor list tills"] {
+        assert!(shell.ok(list, "").contains("`odeon actor accept tills`"));
+    }
+    assert_eq!(shell.json("actor list --json")[0]["torn_tasks"], 1);
     assert!(shell.ok("actor accept tills --execute", "").contains("accepted the state of 1 task"));
+    assert_eq!(shell.json("actor list tills --json")["torn_tasks"], 0);
     caller.ask(7_u64, Command::Add(1)).await.unwrap();
     assert_eq!(shell.json("actor show tills 7 --key-type u64 --json")["state"]["coins"]["2"], 6);
     host.stop().await.unwrap();

@@ -81,7 +81,8 @@ pub(crate) fn run(suite: &Suite) -> Result<()> {
         Suite::Sim { seeds, from } => sh::run_tests(
             crate::sim::test("streamsim::bank::no_seed")
                 .args(["streamsim::faults::no_seed", "streamsim::orders::no_seed"])
-                .arg("streamsim::recovery::no_seed")
+                .args(["streamsim::recovery::no_seed", "streamsim::deploys::no_seed"])
+                .arg("streamsim::failovers::no_seed")
                 .env("ODEON_STREAMS_SEEDS", format!("{from}..{}", from + seeds)),
         ),
         Suite::Wordcount(arguments) => {

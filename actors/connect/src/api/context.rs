@@ -168,6 +168,10 @@ impl TaskContext {
         locks::lock(&self.report).tables = Some(tables);
     }
 
+    pub(crate) fn has_tables(&self) -> bool {
+        locks::lock(&self.report).tables.is_some()
+    }
+
     /// Queues a signal from a copy's sink for its source, and does not wait for the outcome.
     ///
     /// # Errors

@@ -25,6 +25,7 @@ pub(crate) struct Health {
     crashes: u32,
     /// When the connector started to return errors, if it has made no progress since.
     failing_since: Option<Duration>,
+    is_blocked: bool,
 }
 
 impl Health {
@@ -40,6 +41,7 @@ impl Health {
             started: None,
             crashes: 0,
             failing_since: None,
+            is_blocked: false,
         }
     }
 
@@ -55,6 +57,7 @@ impl Health {
 
     /// A run starts. A failed task stays `FAILED` until the run shows that it works.
     pub(crate) fn start(&mut self, now: Duration) {
+        self.is_blocked = false;
         if self.started.replace(now).is_some() {
             self.status.counters.restarts += 1;
         }
@@ -70,9 +73,23 @@ impl Health {
         }
     }
 
-    /// The task has nothing to do, so nothing can be failing.
+    /// A sink that has nothing to write but its paused partitions is `FAILED` with their error, although it runs.
+    pub(crate) fn set_blocked(&mut self, error: Option<String>) {
+        let was_blocked = std::mem::replace(&mut self.is_blocked, error.is_some());
+        if let Some(mut error) = error {
+            error.truncate(error.floor_char_boundary(MAX_ERROR_BYTES));
+            (self.status.state, self.status.is_retrying) = (TaskState::Failed, true);
+            self.status.error = Some(error);
+        } else if was_blocked {
+            self.idle(None);
+        }
+    }
+
+    /// The task has nothing to do, so only a paused partition can be failing.
     pub(crate) fn idle(&mut self, lag: Option<u64>) {
-        (self.status.state, self.status.is_retrying) = (TaskState::Running, false);
+        if !self.is_blocked {
+            (self.status.state, self.status.is_retrying) = (TaskState::Running, false);
+        }
         self.status.counters.lag = lag.or(self.status.counters.lag);
     }
 
@@ -140,6 +157,16 @@ mod tests {
         health.start(seconds(at));
         health.opened();
         health.failed(&Failure::new(cause, "no"), timeout, seconds(at))
+    }
+
+    #[test]
+    fn a_blocked_sink_stays_failed_through_its_retries() {
+        let mut health = Health::new(7);
+        health.set_blocked(Some("no".into()));
+        health.committed(1, 0, None, 0);
+        assert_eq!((health.failure(), health.status().is_retrying), (Some("no"), true));
+        health.set_blocked(None);
+        assert_eq!(health.status().state, TaskState::Running);
     }
 
     #[test]

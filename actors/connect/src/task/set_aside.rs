@@ -10,6 +10,8 @@ use crate::api::Offsets;
 use crate::failure::{Cause, Failure};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15));
+/// A sink with a paused partition that commits nothing for this long has nothing left to write.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 struct Blocked {
@@ -17,6 +19,8 @@ struct Blocked {
     offset: i64,
     failure: Failure,
     backoff: Backoff,
+    /// The time of its first failure.
+    since: Duration,
     /// `None` during a retry.
     paused_until: Option<Duration>,
 }
@@ -33,10 +37,11 @@ impl SetAside {
         failure: Failure,
         now: Duration,
     ) -> bool {
-        let mut backoff = self.0.get(partition).map_or(BACKOFF, |known| known.backoff);
+        let (mut backoff, since) =
+            self.0.get(partition).map_or((BACKOFF, now), |known| (known.backoff, known.since));
         let paused_until = Some(now + backoff.next_delay());
         self.0
-            .insert(partition.clone(), Blocked { offset, failure, backoff, paused_until })
+            .insert(partition.clone(), Blocked { offset, failure, backoff, since, paused_until })
             .is_none()
     }
 
@@ -72,6 +77,12 @@ impl SetAside {
         assigned.iter().all(|one| topics.contains(&one.topic)).then(|| first.clone())
     }
 
+    /// The failure of a paused partition, if the other topics have been idle since `committed_at` for too long.
+    pub(super) fn stall(&self, committed_at: Duration, now: Duration) -> Option<&Failure> {
+        let is_stalled = |one: &&Blocked| now >= one.since.max(committed_at) + STALLED_AFTER;
+        self.0.values().find(is_stalled).map(|one| &one.failure)
+    }
+
     pub(super) fn problems(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|(partition, Blocked { offset, failure, .. })| {
             let cause = &failure.message;
@@ -94,6 +105,10 @@ mod tests {
         assert_eq!([900, 1_300, 1_400].map(|now| aside.take_due(at(now)).len()), [0, 1, 0]);
         assert!(!aside.pause(a, 5, Failure::fatal("no"), at(2_000)));
         assert_eq!([3_900, 4_600].map(|now| aside.take_due(at(now)).len()), [0, 1]);
+        assert_eq!(
+            [0, 1].map(|commit| aside.stall(at(commit), at(10_000)).is_some()),
+            [true, false]
+        );
         for (offset, problems) in [(5, 1), (6, 0)] {
             aside.committed(&[(a.clone(), offset)].into());
             assert_eq!(aside.problems().count(), problems);

@@ -75,6 +75,8 @@ struct Sink<'a> {
     context: TaskContext,
     gaps: Gaps<'a>,
     aside: SetAside,
+    /// When a commit last advanced an offset.
+    committed_at: Duration,
     /// The position in the control topic at which the problems were shown; `None` if they have changed since.
     shown_at: Option<i64>,
     /// See [`TaskContext::set_unbuffered`].
@@ -127,6 +129,7 @@ impl<'a> Sink<'a> {
             is_unbuffered: context.is_unbuffered(),
             context,
             aside: SetAside::default(),
+            committed_at: Duration::ZERO,
             shown_at: None,
             errors,
             dead_letters: dead_letters.transpose()?,
@@ -236,7 +239,10 @@ impl<'a> Sink<'a> {
     fn show_problems(&mut self) {
         let (run, task) = (self.run, &self.run.task);
         let state = task.worker.state.borrow();
-        if self.shown_at.replace(state.position) == Some(state.position) {
+        // A copy's sink has a state for each table instead.
+        let stall =
+            self.aside.stall(self.committed_at, run.now()).filter(|_| !self.context.has_tables());
+        if self.shown_at.replace(state.position) == Some(state.position) && stall.is_none() {
             return;
         }
         let mut found = Vec::from_iter(self.aside.problems().map(|text| run.secrets.mask(&text)));
@@ -253,7 +259,9 @@ impl<'a> Sink<'a> {
         }
         self.context.sink_state().gaps = gaps;
         task.progress().found = found;
-        task.update(|_| ());
+        task.update(|health| {
+            health.set_blocked(stall.map(|failure| run.secrets.mask(&failure.message)))
+        });
     }
 
     /// Pauses a partition, and counts its records from `offset` on as not delivered.
@@ -522,6 +530,7 @@ impl<'a> Sink<'a> {
         });
         if !current.is_empty() {
             run.kafka("commit offsets", self.consumer.commit_at(current)).await?;
+            self.committed_at = run.now();
         }
         // This includes a deleted topic's offsets, which would otherwise be flushed again at every interval.
         self.committed.append(&mut safe);

@@ -39,3 +39,6 @@ pub fn target(table: &TableId, home: &str, dialect: Flavor) -> (Option<String>, 
 pub(crate) fn hash(text: &str) -> String {
     odeon_connect_mysql::connection::hex(&Sha256::digest(text)[..12]).to_ascii_lowercase()
 }
+
+/// The start of an approval's token that the table's next pass outdates.
+pub const PASS_TOKEN: &str = "pass-";

@@ -72,6 +72,9 @@ pub fn connectors(plan: &Plan) -> [(String, BTreeMap<String, String>); 2] {
         ("topic.creation.default.partitions", text("1")),
         ("topic.creation.default.replication.factor", text("-1")),
         ("topic.creation.default.cleanup.policy", text("delete")),
+        // With a broker's shorter retention, every load could expire before the sink has read it.
+        ("topic.creation.default.retention.ms", text("604800000")),
+        ("topic.creation.default.retention.bytes", text("-1")),
         ("topic.creation.default.max.message.bytes", Some(MAX_RECORD_BYTES.to_string())),
         ("producer.override.max.request.size", Some(MAX_RECORD_BYTES.to_string())),
         ("producer.override.buffer.memory", Some(MAX_RECORD_BYTES.to_string())),

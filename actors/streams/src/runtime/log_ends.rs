@@ -6,6 +6,7 @@
 //! | Word | Meaning |
 //! |---|---|
 //! | `NAME:END` | The task's last record is at `END - 1`. |
+//! | `NAME:END:SUM` | The same, and it is a row with this [`checksum`], which compaction keeps. |
 //! | `NAME<END` | The task has written nothing from `END` on. |
 //! | `#HISTORY` | A hash that differs in a mirror's copy and in a recovered cluster. |
 
@@ -26,6 +27,16 @@ pub(super) struct End {
     pub(super) offset: i64,
     /// Whether the preceding offset has a record that the task has committed.
     pub(super) is_exact: bool,
+    /// That record's [`checksum`], if it is a row of a changelog.
+    pub(super) sum: Option<u32>,
+}
+
+/// The CRC-32 of a row's key and value. A tombstone has none, because compaction may remove it.
+pub(super) fn checksum(key: &[u8], value: Option<&[u8]>) -> Option<u32> {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(key);
+    hasher.update(value?);
+    Some(hasher.finalize())
 }
 
 /// The default tracks no log.
@@ -42,10 +53,11 @@ impl LogEnds {
         let hash = |digits: &str| u32::from_str_radix(digits, 16).ok();
         let end = |word: &str| {
             let (name, offset) = word.split_once([':', '<'])?;
+            let (offset, sum) = offset.split_once(':').unwrap_or((offset, ""));
             let name = hash(name)?;
             let (topic, _) = names.iter().find(|(_, known)| **known == name)?;
             let offset = i64::from_str_radix(offset, 16).ok().filter(|offset| *offset >= 0)?;
-            Some((*topic, End { offset, is_exact: word.contains(':') }))
+            Some((*topic, End { offset, is_exact: word.contains(':'), sum: hash(sum) }))
         };
         Self {
             names: names.clone(),
@@ -59,9 +71,12 @@ impl LogEnds {
         if let Some(history) = self.history {
             _ = write!(metadata, " #{history:x}");
         }
-        for (topic, End { offset, is_exact }) in &self.ends {
+        for (topic, End { offset, is_exact, sum }) in &self.ends {
             let sign = if *is_exact { ':' } else { '<' };
             _ = write!(metadata, " {:x}{sign}{offset:x}", self.names[topic]);
+            if let Some(sum) = sum {
+                _ = write!(metadata, ":{sum:x}");
+            }
         }
         while metadata.len() > MAX_METADATA_BYTES
             && let Some(last) = metadata.rfind(' ')
@@ -71,9 +86,9 @@ impl LogEnds {
     }
 
     /// Notes a write. If its end is unknown, the log has none until the next write.
-    pub(super) fn advance(&mut self, topic: TopicId, end: Option<i64>) {
+    pub(super) fn advance(&mut self, topic: TopicId, end: Option<i64>, sum: Option<u32>) {
         match end.filter(|_| self.names.contains_key(&topic)) {
-            Some(offset) => self.ends.insert(topic, End { offset, is_exact: true }),
+            Some(offset) => self.ends.insert(topic, End { offset, is_exact: true, sum }),
             None => self.ends.remove(&topic),
         };
     }
@@ -102,15 +117,16 @@ mod tests {
     fn ends_keep_their_form_and_do_not_change_what_older_releases_read() {
         let (old, new) = ("1 a=64 @id", "1 a=64 @id #f a:10 b<0");
         let (mut ends, mut text) = (decode(new), old.to_owned());
-        assert_eq!(ends.ends[&0], End { offset: 16, is_exact: true });
+        assert_eq!(ends.ends[&0], End { offset: 16, is_exact: true, sum: None });
         ends.append_to(&mut text);
         assert_eq!((&*text, topic_id(new)), (new, Some("id")));
         assert_eq!(Times::decode([new], &[10, 11]), Times::decode([old], &[10, 11]));
         assert!(decode(old).ends.is_empty());
         assert!(ends.precedes("1 b:1") && !ends.precedes(new));
-        ends.advance(0, None);
-        ends.advance(1, Some(5));
-        assert_eq!(ends, decode("1 #f b:5"));
+        ends.advance(0, None, None);
+        ends.advance(1, Some(5), checksum(b"1234", Some(b"56789".as_slice())));
+        assert_eq!(ends, decode("1 #f b:5:cbf43926"));
+        assert_eq!(checksum(b"deleted", None), None);
     }
 
     proptest! {

@@ -1,6 +1,7 @@
 //! `odeon actor accept`: list the tasks whose state is torn, and let them continue.
 
 use clap::Args;
+use odeon_client::Client;
 use odeon_streams::torn::{self, Report};
 use serde_json::json;
 
@@ -50,6 +51,28 @@ pub(super) async fn run(args: AcceptArgs) -> Result<(), Failure> {
             "would accept the state of {tasks}, in which work may be lost or repeated; add --execute"
         ),
     })
+}
+
+/// Counts the tasks that wait for acceptance, and says so if there are any. Warns if the reports are unreadable.
+pub(super) async fn announce_torn(
+    client: &Client,
+    name: &str,
+    json: bool,
+) -> Result<Option<usize>, Failure> {
+    let stopped = match Box::pin(torn::reports(client, name)).await {
+        Ok(reports) => reports.iter().filter(|report| !report.is_accepted).count(),
+        Err(error) => {
+            output::note(&format!("warning: failed to check {name} for torn state: {error}"));
+            return Ok(None);
+        }
+    };
+    if stopped > 0 && !json {
+        let tasks = output::count(stopped, "task");
+        output::line(&format!(
+            "a torn state has stopped {tasks} of {name}; see `odeon actor accept {name}`"
+        ))?;
+    }
+    Ok(Some(stopped))
 }
 
 fn show(report: &Report) -> Result<(), Failure> {

@@ -5,6 +5,7 @@ use odeon_client::Client;
 use odeon_streams::inspect::{Action, Item, Listing, Query, STATES, actor_types};
 use serde_json::{Value, json};
 
+use super::accept::announce_torn;
 use super::{KeyType, with_dates};
 use crate::cli::{ClusterArgs, Failure, output};
 
@@ -109,6 +110,8 @@ pub(super) async fn list(ListArgs { name, limit, selector }: ListArgs) -> Result
         let mut types = Vec::new();
         for name in actor_types(&client).await? {
             let mut counts = json!(selector.read(&client, &name, 0).await?.counts);
+            let torn = announce_torn(&client, &name, selector.json).await?;
+            counts["torn_tasks"] = json!(torn);
             counts["name"] = name.into();
             types.push(counts);
         }
@@ -116,8 +119,11 @@ pub(super) async fn list(ListArgs { name, limit, selector }: ListArgs) -> Result
         return output::objects_or(selector.json, &columns, types, "no durable actors");
     };
     let listing = selector.read(&client, &name, limit).await?;
+    let torn = announce_torn(&client, &name, selector.json).await?;
     if selector.json {
-        return output::json(&listing.to_json());
+        let mut listing = listing.to_json();
+        listing["torn_tasks"] = json!(torn);
+        return output::json(&listing);
     }
     print(&listing.items, listing.total)?;
     let counts = STATES.map(|state| format!("{} {state}", listing.counts[state]));

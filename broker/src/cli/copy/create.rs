@@ -70,10 +70,11 @@ fn parse_interval(text: &str) -> Result<u64, String> {
 pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
     let (api, name) = (args.copy.api()?, &args.copy.name);
     let [source, sink] = settings::connectors(&plan(&api, args)?);
-    check(&api, &source, &sink)?;
+    let tables = check(&api, &source, &sink)?;
     if args.dry_run {
         return args.copy.report("checked", "both databases are ready; nothing was changed");
     }
+    let is_update = super::connector_names(&api)?.contains(&source.0);
     // The sink comes first, so that an interrupted setup leaves no replication slot.
     for (connector, config) in [sink, source] {
         let stored = api.send("PUT", &format!("{}/config", path(&connector)), Some(&json!(config)));
@@ -83,11 +84,15 @@ pub(super) fn run(args: &CreateArgs) -> Result<(), Failure> {
     for warning in stored.iter().flat_map(|details| items(&details["warnings"])) {
         output::note(&format!("warning: {}", text(warning)));
     }
-    let created = format!("created copy {name}; it continues after this command has ended");
+    let result = if is_update { "updated" } else { "created" };
+    let message = format!("{result} copy {name}; it continues after this command has ended");
     if args.no_wait {
-        return args.copy.report("created", &created);
+        return args.copy.report(result, &message);
     }
-    output::note(&created);
+    output::note(&message);
+    if is_update {
+        wait::for_tables(&api, name, &tables)?;
+    }
     wait::for_goal(&api, &args.copy, &[], Goal::Current, |_| {})
 }
 
@@ -140,8 +145,8 @@ fn plan(api: &Api, args: &CreateArgs) -> Result<Plan, Failure> {
 /// A connector's name and configuration.
 type Connector = (String, BTreeMap<String, String>);
 
-/// Reports what is wrong with both databases together.
-fn check(api: &Api, source: &Connector, sink: &Connector) -> Result<(), Failure> {
+/// Reports what is wrong with both databases together, or returns the source's tables.
+fn check(api: &Api, source: &Connector, sink: &Connector) -> Result<Vec<String>, Failure> {
     let mut errors = Vec::new();
     let mut validate = |side: &str, name: &str, mut config: Value| {
         config["name"] = json!(name);
@@ -169,7 +174,7 @@ fn check(api: &Api, source: &Connector, sink: &Connector) -> Result<(), Failure>
         ));
     }
     if errors.is_empty() {
-        return Ok(());
+        return Ok(tables.listed.iter().map(|one| one.table.clone()).collect());
     }
     let message =
         format!("the databases are not ready, so nothing was changed\n{}", errors.join("\n"));

@@ -32,6 +32,11 @@ pub(super) fn run(args: &DeleteArgs) -> Result<(), Failure> {
     let mut is_released = true;
     if let Some(connector) = sink["name"].as_str() {
         stop(&api, connector)?;
+        if let Err(failure) = api.send("DELETE", &format!("{}/offsets", path(connector)), None) {
+            output::note(&format!(
+                "warning: the consumer group of {connector} may remain: {failure}"
+            ));
+        }
     }
     if let Some(connector) = source["name"].as_str() {
         let url = text(&source["config"]["connection.url"]);
@@ -66,12 +71,18 @@ fn release(api: &Api, name: &str) -> Result<(), Failure> {
     let route = path(&names::source_connector(name));
     api.send("PUT", &format!("{route}/resume"), None)?;
     api.send("POST", &format!("{route}/restart?includeTasks=true&onlyFailed=true"), None)?;
-    match signal(api, name, &json!({"type": "release"}))? {
-        true => Ok(()),
-        false => {
-            Err(Failure::new("the source connector did not drop its replication slot in time"))
-        }
+    let clock = SystemClock::new();
+    match signal(api, name, &json!({"type": "release"})) {
+        Ok(true) => return Ok(()),
+        Err(failure) if clock.monotonic() < api.timeout => return Err(failure),
+        // The worker holds its response while it waits for the task.
+        Ok(false) | Err(_) => {}
     }
+    let status = api.get(&format!("{route}/status"))?;
+    let cause = status["tasks"][0]["trace"].as_str().unwrap_or("its database may be unreachable");
+    Err(Failure::new(format!(
+        "the source connector did not drop its replication slot in time: {cause}"
+    )))
 }
 
 fn stop(api: &Api, connector: &str) -> Result<(), Failure> {

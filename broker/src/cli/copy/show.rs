@@ -72,6 +72,9 @@ pub(super) fn status(status: &Status, goal: Goal, as_json: bool) -> Result<(), F
 
 fn summary(status: &Status, goal: Goal) -> String {
     let (outcome, equal) = (text(&json!(status.outcome(goal))), status.count(goal, Outcome::Equal));
+    if !status.is_listed {
+        return format!("{outcome}: the copy is not running");
+    }
     let excluded = match status.excluded.len() {
         0 => String::new(),
         count => format!(", and {count} excluded"),
@@ -103,7 +106,7 @@ fn findings(result: &PassResult, is_repair: bool) -> String {
 }
 
 /// The progress of a table's pass, if one is running.
-fn rows_done(table: &TableStatus) -> Option<String> {
+pub(super) fn rows_done(table: &TableStatus) -> Option<String> {
     use TableState::{Loading, Repairing, Verifying};
     let done = table.rows_done;
     matches!(table.state, Loading | Repairing | Verifying).then(|| match table.estimated_rows {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use odeon_connect::copies::{Outcome, PassResult, TableState, TableStatus, Tables};
 use odeon_connect_copy::checks::leaves_out;
+use odeon_connect_copy::names::PASS_TOKEN;
 use serde_json::Value;
 
 use super::login;
@@ -52,6 +53,22 @@ fn results(table: &TableStatus) -> impl Iterator<Item = &PassResult> {
 
 pub(super) fn is_stuck(table: &TableStatus) -> bool {
     matches!(table.state, TableState::Blocked | TableState::NeedsApproval | TableState::Excluded)
+}
+
+/// Whether the approval of what `shown` waited for has taken effect, once that is known.
+pub(super) fn is_approved(shown: &TableStatus, now: &TableStatus) -> Option<bool> {
+    let is_of_pass = shown.approval.as_ref().is_some_and(|token| token.starts_with(PASS_TOKEN));
+    let is_repaired = now.repair.is_some() && now.repair != shown.repair;
+    if now.approval == shown.approval {
+        None
+    } else if !is_of_pass
+        || is_repaired
+        || matches!(now.state, TableState::Equal | TableState::Incomplete)
+    {
+        Some(true)
+    } else {
+        is_stuck(now).then_some(false)
+    }
 }
 
 pub(super) fn problem_of(table: &TableStatus) -> Option<String> {
@@ -185,7 +202,7 @@ impl Status {
         names.iter().map(resolve).collect()
     }
 
-    fn has(&self, name: &str) -> bool {
+    pub(super) fn has(&self, name: &str) -> bool {
         self.tables.iter().chain(&self.excluded).any(|one| one.table == name)
     }
 
@@ -239,7 +256,8 @@ fn why_halted(details: &Value) -> Option<String> {
     }
     (task["state"] == "FAILED" && task["retrying"] != true).then(|| {
         format!(
-            "a connector has failed; correct the cause, and run `odeon connector restart {name}`"
+            "a connector has failed; correct the cause, and run `odeon connector restart {name}`. If a password \
+             has changed, repeat `odeon copy create` with the new one instead"
         )
     })
 }

@@ -1,9 +1,9 @@
-use odeon_connect::copies::Outcome;
+use odeon_connect::copies::{Outcome, PassResult, TableState, TableStatus};
 use odeon_kernel::Rng;
 use serde_json::{Value, json};
 
 use super::login;
-use super::status::{Goal, Status};
+use super::status::{Goal, Status, is_approved};
 
 #[test]
 fn credentials_are_taken_out_of_a_url() {
@@ -51,6 +51,21 @@ fn status(pointer: &str, value: Value) -> Status {
     let mut both = json!([connector(json!({"table": "public.a"})), connector(table)]);
     *both.pointer_mut(pointer).unwrap() = value;
     Status::new("c", &[both[0].take(), both[1].take()]).unwrap()
+}
+
+#[test]
+fn a_deletion_is_approved_only_if_its_repair_ends() {
+    let held = |token: &str| TableStatus {
+        state: TableState::NeedsApproval,
+        approval: Some(token.into()),
+        ..TableStatus::default()
+    };
+    let running = TableStatus { state: TableState::Repairing, ..TableStatus::default() };
+    let ended = TableStatus { repair: Some(PassResult::default()), ..running.clone() };
+    let results = [held("pass-1"), running, held("pass-2"), ended]
+        .map(|now| is_approved(&held("pass-1"), &now));
+    assert_eq!(results, [None, None, Some(false), Some(true)]);
+    assert_eq!(is_approved(&held("origin"), &held("pass-2")), Some(true));
 }
 
 #[test]

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use odeon_connect::copies::Outcome;
+use odeon_connect::copies::{Outcome, TableStatus};
 use odeon_kernel::{Clock, SystemClock};
 
-use super::status::{Goal, Status, is_stuck};
+use super::status::{Goal, Status, is_approved, is_stuck};
 use super::{EXIT_DIFFERENT, EXIT_INCOMPLETE, NameArgs, POLL_INTERVAL, connectors, load, show};
 use crate::cli::connector::api::Api;
 use crate::cli::printable::printable;
@@ -35,6 +35,56 @@ pub(super) fn until_listed(api: &Api, name: &str) -> Result<Status, Failure> {
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Waits until the source has these tables. A task with an earlier configuration may still be running.
+pub(super) fn for_tables(api: &Api, name: &str, tables: &[String]) -> Result<(), Failure> {
+    let clock = SystemClock::new();
+    loop {
+        let status = load(api, name)?;
+        let Some(missing) = tables.iter().find(|table| !status.has(table)) else {
+            return Ok(());
+        };
+        if clock.monotonic() > api.timeout {
+            return Err(incomplete(name, &format!("the source does not list {missing} yet")));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Waits until the sink has used the approvals of these tables.
+pub(super) fn for_approvals(
+    api: &Api,
+    args: &NameArgs,
+    shown: &[TableStatus],
+) -> Result<(), Failure> {
+    let (clock, name) = (SystemClock::new(), &args.name);
+    for old in shown {
+        loop {
+            let status = until_listed(api, name)?;
+            let Some(new) = status.tables.iter().find(|new| new.table == old.table) else {
+                break;
+            };
+            // A deletion that has begun may take long.
+            let limit = if is_stuck(new) { Some(api.timeout) } else { args.common.timeout };
+            let reason = match is_approved(old, new) {
+                Some(true) => break,
+                Some(false) => "is outdated, or its repair is blocked; repeat the command",
+                None if limit.is_some_and(|limit| clock.monotonic() > limit) => "has no result yet",
+                None => {
+                    std::thread::sleep(POLL_INTERVAL);
+                    continue;
+                }
+            };
+            return Err(incomplete(name, &format!("the approval of {} {reason}", old.table)));
+        }
+    }
+    Ok(())
+}
+
+fn incomplete(name: &str, reason: &str) -> Failure {
+    output::note(&printable(&format!("{reason}. `odeon copy status {name}` shows more")));
+    Failure::silent(EXIT_INCOMPLETE)
 }
 
 /// Prints the status once each of `tables` has a result or is stuck, and fails unless all are equal.

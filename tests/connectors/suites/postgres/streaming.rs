@@ -131,6 +131,10 @@ async fn a_large_transaction_is_committed_in_parts_and_resumed_exactly() {
     proxy.block_responses_after(proxy.response_bytes() + 400_000);
     database.sql("copy t (id) from program 'seq 1 4000'").await;
     wait_until("a part to be committed", async || {
+        // The limit also holds back the periodic catalog queries.
+        if proxy.holds_responses() {
+            proxy.allow_responses(1_000);
+        }
         offset(&odeon).await["lsn_events_processed"].is_u64()
     })
     .await;

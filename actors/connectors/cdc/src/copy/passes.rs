@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::wire::{Body, Kind, Request};
-use crate::{Change, ChunkRequest, Events, Flavor, Table, TableId, names, stored};
+use crate::{Change, ChunkRequest, Events, Flavor, Table, TableId, names, stored, temporal};
 use plan::{Plan, Start};
 pub use reading::{Coverage, Reading};
 use state::State;
@@ -31,6 +31,9 @@ use state::State;
 /// Why a table without a key is not copied.
 pub const NO_KEY: &str =
     "the table has no primary key; give it one, or leave it out of the copy's tables";
+/// Why a table with an oversized row is not copied.
+pub const LARGE_ROW: &str =
+    "a row is larger than 24 MiB, as values or as text; shorten or delete it";
 /// The largest row, with the rest of its message.
 pub const MAX_RECORD_BYTES: usize = reading::MAX_ROW_BYTES + (4 << 20);
 /// The key of an offset's JSON text.
@@ -336,7 +339,14 @@ impl Passes {
     pub fn store(&self, batch: &mut SourceBatch) -> Result<()> {
         let (mut state, mut database) = (self.state(), self.database());
         let mut origin = database.identity.clone();
-        origin.extend(database.restored_ms.map(|at| format!(", restored (detected at {at})")));
+        origin.extend(database.restored_ms.map(|ms| {
+            let at = temporal::iso_timestamp(
+                ms.div_euclid(1_000),
+                ms.rem_euclid(1_000) as u32 * 1_000,
+                3,
+            );
+            format!(", restored (detected at {at})")
+        }));
         // Each record has a key of its own, so that a compacted topic accepts and keeps it.
         let (outbox, now_ms) = (std::mem::take(&mut state.outbox), self.now_ms());
         outbox.write(&origin, |id| self.topic(id), || state.new_id(now_ms), batch)?;

@@ -225,9 +225,10 @@ impl State {
     /// The token of what waits for approval. It covers one database, one pass, or one cause.
     pub(super) fn approval(&self) -> Option<String> {
         let held = self.running.as_ref().filter(|running| running.phase == Phase::Held);
-        let held = held.map(|running| format!("pass {}", running.pass.id));
+        let held = held.map(|running| format!("{}{}", names::PASS_TOKEN, running.pass.id));
         let cause = self.unavailable.as_ref().filter(|_| self.unavailable != self.dismissed);
-        Some(names::hash(self.other_origin.as_ref().or(held.as_ref()).or(cause)?))
+        let origin = self.other_origin.as_deref().map(names::hash);
+        origin.or(held).or_else(|| cause.map(String::as_str).map(names::hash))
     }
 
     fn approve(&mut self) {

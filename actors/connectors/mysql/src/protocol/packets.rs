@@ -7,7 +7,6 @@ use odeon_connect::{ConnectError, Result, TaskContext};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::connection::io_error;
-use crate::reader::malformed;
 
 /// The largest row or event that is held in memory.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 32 << 20;
@@ -57,9 +56,9 @@ impl Packets {
         self,
         wrap: impl FnOnce(Box<dyn Stream>) -> F,
     ) -> Result<Self> {
-        // These bytes would later pass for bytes that came through TLS.
+        // These bytes would later pass for bytes that came through TLS. A server sends them when its login times out.
         if !self.buffer.is_empty() {
-            return Err(malformed("data precedes the TLS handshake"));
+            return Err(ConnectError::retriable("data precedes the TLS handshake"));
         }
         let stream = Box::new(wrap(self.stream).await.map_err(|error| io_error(&error))?);
         Ok(Self { stream, ..self })

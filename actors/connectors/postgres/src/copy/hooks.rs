@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use odeon_connect::{ConnectError, Result};
 use odeon_connect_cdc::copy::digest;
-use odeon_connect_cdc::copy::passes::{Coverage, Found, NO_KEY, Order, Passes, Reading};
+use odeon_connect_cdc::copy::passes::{Coverage, Found, LARGE_ROW, NO_KEY, Order, Passes, Reading};
 use odeon_connect_cdc::{Change, ChunkRequest, Events, Flavor, TableId};
 
 use crate::catalog::TableInfo;
@@ -14,7 +14,7 @@ use crate::layout::Layout;
 use crate::pgoutput::{self, Cell};
 use crate::reader::Reader;
 use crate::scan::Scan;
-use crate::session::{MAX_MESSAGE_BYTES, Session};
+use crate::session::Session;
 use crate::table::CapturedTable;
 use crate::visibility::View;
 use crate::{check, unpublished};
@@ -158,8 +158,7 @@ pub(crate) async fn receive(
     while let Some(message) = session.next_row().await? {
         count += 1;
         if message.oversized.is_some() {
-            reading.skipped =
-                Some(format!("a row has more than {MAX_MESSAGE_BYTES} bytes as text; shorten it"));
+            reading.skipped = Some(LARGE_ROW.to_owned());
         } else if !reading.is_full() {
             let bytes = message.body.len();
             let mut cells = pgoutput::data_row(message.body)?;

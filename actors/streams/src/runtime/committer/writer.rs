@@ -15,7 +15,7 @@ use super::Pending;
 use crate::engine::times::with_topic_id;
 use crate::runtime::Guarantee;
 use crate::runtime::instance::Instance;
-use crate::runtime::log_ends::{AFTER, LogEnds};
+use crate::runtime::log_ends::{AFTER, LogEnds, checksum};
 use crate::{Description, Error, StoreId, TaskId, TopicId};
 
 pub(super) enum Writer {
@@ -144,10 +144,18 @@ async fn transact(
         }
         // While the previous transaction is being completed, a broker holds records back but rejects offsets, whose
         // retry would wait for `retry_backoff`. So the records go first. If one fails, `commit` reports the cause.
-        for (Pending { link, .. }, writes) in round.iter().zip(writes) {
+        for (Pending { link, bundle, .. }, writes) in round.iter().zip(writes) {
             let logs = wait(writes).await;
             let ends = ends.entry(link.task).or_insert_with(|| locks::lock(&link.ends).clone());
-            logs.iter().flatten().for_each(|(topic, end)| ends.advance(*topic, *end));
+            for (topic, end) in logs.iter().flatten() {
+                let changes = bundle
+                    .changes
+                    .iter()
+                    .find(|changes| description.stores[changes.store].topic == *topic);
+                let last = changes.and_then(|changes| changes.rows.last());
+                let sum = last.and_then(|row| checksum(&row.key, row.value.as_deref()));
+                ends.advance(*topic, *end, sum);
+            }
             written.push(logs);
         }
         let offsets = offsets(instance, round, &ends);

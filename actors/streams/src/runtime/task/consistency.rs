@@ -117,7 +117,7 @@ async fn examine(
     for (log, offset) in logs.iter().zip(restored) {
         let offset = offset.ok_or_else(|| Error::Runtime("the state was closed".to_owned()))?;
         let topic = plan.stores[log.store].topic;
-        if let Some(end) = ends.ends.insert(topic, End { offset, is_exact: false }) {
+        if let Some(end) = ends.ends.insert(topic, End { offset, is_exact: false, sum: None }) {
             examination.check_changelog(log, end, offset).await?;
         }
         if log.store_name == "requests" {
@@ -128,7 +128,7 @@ async fn examine(
         (plan.actor_commands, requests, &found.sources[..])
     {
         let range = range_of(instance, partition).await?;
-        let own = ends.ends.insert(topic, End { offset: range.end, is_exact: false });
+        let own = ends.ends.insert(topic, End { offset: range.end, is_exact: false, sum: None });
         let mut first_new = range.start;
         let mut commands = Commands { partition, range, position: *position };
         let (view, store) = (Arc::clone(&stored.spec.view), log.store);

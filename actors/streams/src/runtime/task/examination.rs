@@ -1,7 +1,8 @@
 //! Compares a restored task's logs with its last commit. They differ if the partitions of a mirror or a backup end at
 //! different transactions.
 //!
-//! Only a record that is there, or a log that is too short, counts. Compaction and retention cause neither.
+//! Only a record that is there, a log that is too short, or a last row that is missing after the log's start counts.
+//! Compaction and retention cause none of these.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use crate::durable::last_command::{self, LAST_OFFSET, actor_of};
 use crate::durable::wire::key_text;
 use crate::runtime::instance::Instance;
 use crate::runtime::layout::log_ranges;
-use crate::runtime::log_ends::{AFTER, End};
+use crate::runtime::log_ends::{AFTER, End, checksum};
 use crate::runtime::state::Log;
 use crate::runtime::torn::Report;
 use crate::state::codec::window_key;
@@ -52,7 +53,9 @@ impl Examination<'_> {
             (instance.context.topology.description(), offset - i64::from(end.is_exact));
         let (mut has_last, mut newest) = (false, None);
         let mut visit = |record: ConsumedRecord| {
-            has_last |= record.offset < offset;
+            let key = record.key.as_deref().unwrap_or_default();
+            has_last |= record.offset < offset
+                && (end.sum.is_none() || end.sum == checksum(key, record.value.as_deref()));
             if record.offset >= offset {
                 newest = Some(record.offset);
                 self.add_key(user_key(plan, log.store, record));
@@ -61,13 +64,17 @@ impl Examination<'_> {
         scan(instance, (partition, last..restored), Isolation::ReadCommitted, &mut visit).await?;
         let mut is_behind = restored < offset;
         if !is_behind && !has_last {
-            // The record was either cleaned up or aborted.
+            // The record was cleaned up, aborted, replaced or lost.
             let mut visit = |record: ConsumedRecord| {
                 is_behind = true;
                 self.add_key(user_key(plan, log.store, record));
             };
             scan(instance, (partition, last..offset), Isolation::ReadUncommitted, &mut visit)
                 .await?;
+        }
+        if !is_behind && !has_last && end.sum.is_some() && newest.is_none() {
+            // The start is read after the scan, because retention may have raised it meanwhile.
+            is_behind = range_of(instance, partition).await?.start <= last;
         }
         if is_behind {
             let reason = format!(

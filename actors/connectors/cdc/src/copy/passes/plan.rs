@@ -10,8 +10,8 @@ const MIN_PAUSE_MS: i64 = 3_000;
 const MAX_PAUSE_MS: i64 = 3_600_000;
 /// A repair writes its whole table to the topic, so recurring ones are limited to this average over an hour.
 const RECURRING_BYTES_PER_MS: usize = 50;
-/// The sink repeats a request at this interval, so a younger repair may be the response to it.
-const REPEAT_MS: i64 = 60_000;
+/// A request of the sink may have crossed a `Begin` of this age. A later one shows that the sink has lost the pass.
+const CROSSING_MS: i64 = 10_000;
 
 /// When a queued repair starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -62,6 +62,9 @@ pub(super) struct Plan {
     /// When the rows of such passes are within their limit again.
     #[serde(skip)]
     quota_ms: i64,
+    /// Until when the running repair is the response to a request of the sink. A resumed one never is.
+    #[serde(skip)]
+    crossing_ends_ms: i64,
 }
 
 impl Plan {
@@ -82,7 +85,7 @@ impl Plan {
             self.retry_ms = 0;
         }
         let is_response = |Running { pass, .. }: &Running| {
-            ticket == 0 && pass.kind == Kind::Repair && now_ms - pass.started_ms < REPEAT_MS
+            ticket == 0 && pass.kind == Kind::Repair && now_ms < self.crossing_ends_ms
         };
         match kind {
             Kind::Verify => {
@@ -170,6 +173,7 @@ impl Plan {
             (Kind::Verify, self.verify_ticket)
         };
         self.is_verify_next = self.verify;
+        self.crossing_ends_ms = started_ms + CROSSING_MS;
         let pass = Pass { id, kind, ticket, started_ms, estimated_rows };
         self.running = Some(Running {
             pass,

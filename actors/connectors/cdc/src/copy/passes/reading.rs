@@ -143,8 +143,7 @@ pub(super) fn defect(table: &Table, row: &[Value]) -> Option<String> {
             "the key of a row is null or cannot be converted; give the row another key".to_owned(),
         );
     }
-    (size(row) > MAX_ROW_BYTES)
-        .then(|| format!("a row is larger than {MAX_ROW_BYTES} bytes; shorten or delete it"))
+    (size(row) > MAX_ROW_BYTES).then(|| super::LARGE_ROW.to_owned())
 }
 
 /// Whether a query's row is an image from the log. The two print JSON with different spaces.

@@ -235,6 +235,23 @@ fn a_skipped_change_prevents_the_end_and_is_reported_once() {
 }
 
 #[test]
+fn a_repair_that_the_sink_has_lost_does_not_absorb_its_request() {
+    for (is_resumed, now_ms, is_queued) in
+        [(false, 1, false), (true, 1, true), (false, 13_000, true)]
+    {
+        let mut plan = Plan::default();
+        plan.restart();
+        plan.begin(1, 0, None);
+        if is_resumed {
+            plan = serde_json::from_value(json!(plan)).unwrap();
+        }
+        plan.request(Kind::Repair, 0, now_ms);
+        plan.finish(now_ms);
+        assert_eq!(plan.rank(now_ms, i64::MAX).is_some(), is_queued);
+    }
+}
+
+#[test]
 fn frequent_repairs_neither_cancel_a_pass_nor_starve_a_verification() {
     let mut plan = Plan::default();
     plan.restart();
@@ -270,7 +287,7 @@ fn the_stored_form_of_format_17_resumes_its_pass_and_keeps_its_topic_and_origin(
     let message = Message::decode(record.value.value.as_bytes().unwrap()).unwrap();
     assert_eq!(
         (&*record.topic, &*message.origin),
-        ("p.t.s.t-81bd89195c76cc76", "db, restored (detected at 8)")
+        ("p.t.s.t-81bd89195c76cc76", "db, restored (detected at 1970-01-01T00:00:00.008Z)")
     );
 }
 
