@@ -233,9 +233,11 @@ impl Runner {
             let details = self.odeon.describe(&self.name).await;
             let log = self.odeon.log();
             // A failure is taken from the status, which does not escape it.
-            let warnings = log[self.log_start..]
-                .lines()
-                .filter(|line| !line.contains("task failed") && !line.contains("actor failed"));
+            let warnings = log[self.log_start..].lines().filter(|line| {
+                ["task failed", "actor failed", "cannot write a partition"]
+                    .iter()
+                    .all(|it| !line.contains(it))
+            });
             let messages = [&response, &details].into_iter().flat_map(strings).flat_map(str::lines);
             let found = messages.chain(warnings).find(|message| message.contains(text));
             assert!(found.is_some() || status < 300, "{text}: {response}");

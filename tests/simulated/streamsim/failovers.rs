@@ -179,6 +179,26 @@ fn results_that_were_copied_without_their_changelogs_are_not_applied_twice_unrep
 }
 
 #[test]
+fn an_actor_is_listed_if_its_call_has_ended_and_the_result_is_lost() {
+    simulate(1, 0, async |mut simulation| {
+        let host = Box::pin(Customer::<Cart>::start(simulation.site("earlier"))).await;
+        let caller = Customer::<Cart>::connect(&simulation.client).await;
+        caller.ask("ann", Command::Place(Cart::default())).await.unwrap();
+        host.application.stop().await.unwrap();
+        let standby = Box::pin(Standby::start(&simulation, "customers")).await;
+        let host = Box::pin(Customer::<Cart>::start(simulation.site("lost"))).await;
+        expect_paid(&simulation, &caller, "ann", &[Cart::default()]).await;
+        Box::pin(standby.copy(&simulation, &["customers-timers-changelog"])).await;
+        host.kill();
+        drop(caller);
+        Box::pin(standby.take_over(&mut simulation)).await;
+        let host = Box::pin(Customer::<Cart>::start(simulation.site("standby"))).await;
+        assert_eq!(stopped_tasks(&simulation, &host).await, 1);
+        assert!(Box::pin(accept(&simulation, "customers", &host)).await.contains("ann"));
+    });
+}
+
+#[test]
 fn a_count_stops_only_when_its_changelog_is_ahead_and_resumes_when_that_is_accepted() {
     simulate(1, 0, async |mut simulation| {
         // Like release 0.1.3, an instance without transactions commits no ends.

@@ -384,7 +384,12 @@ impl Sink for CopySink {
                 "{partition} is not assigned to the sink"
             )));
         };
-        Box::pin(self.session.put(table, records, &origins)).await
+        let result = Box::pin(self.session.put(table, records, &origins)).await;
+        if table.write_error.is_some() {
+            // If this is the only table, the task fails before its next flush.
+            self.report();
+        }
+        result
     }
 
     async fn flush(&mut self, offsets: Offsets) -> Result<Offsets> {

@@ -4,11 +4,13 @@
 //! Only a record that is there, a log that is too short, or a last row that is missing after the log's start counts.
 //! Compaction and retention cause none of these.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_client::{ConsumedRecord, ConsumerConfig, Isolation, OffsetReset, Start, TopicPartition};
+use odeon_streams_pending::rows::CALLS;
 
 use super::fork::{Fork, ForkSearch};
 use crate::durable::last_command::{self, LAST_OFFSET, actor_of};
@@ -25,6 +27,8 @@ use crate::{Description, Error, StoreId};
 /// A poll does not return early for transaction markers.
 const WAIT: Duration = Duration::from_millis(10);
 const FETCH_BYTES: usize = 256 << 10;
+/// The most ended calls whose actors are looked up.
+const MAX_ENDED_CALLS: usize = 100_000;
 
 pub(super) struct Examination<'a> {
     pub(super) instance: &'a Instance,
@@ -51,17 +55,33 @@ impl Examination<'_> {
         let (instance, partition, offset) = (self.instance, &log.partition, end.offset);
         let (plan, last) =
             (instance.context.topology.description(), offset - i64::from(end.is_exact));
-        let (mut has_last, mut newest) = (false, None);
+        let (mut has_last, mut newest, mut ended_calls) = (false, None, BTreeSet::new());
         let mut visit = |record: ConsumedRecord| {
             let key = record.key.as_deref().unwrap_or_default();
             has_last |= record.offset < offset
                 && (end.sum.is_none() || end.sum == checksum(key, record.value.as_deref()));
             if record.offset >= offset {
                 newest = Some(record.offset);
+                if record.value.is_none()
+                    && key.first() == Some(&CALLS)
+                    && ended_calls.len() < MAX_ENDED_CALLS
+                {
+                    ended_calls.insert(key.to_vec());
+                }
                 self.add_key(user_key(plan, log.store, record));
             }
         };
         scan(instance, (partition, last..restored), Isolation::ReadCommitted, &mut visit).await?;
+        if plan.actor_commands.is_some() && !ended_calls.is_empty() {
+            // Their results may be lost, and only the rows that the tombstones delete name their actors.
+            let earlier = range_of(instance, partition).await?.start..offset;
+            let mut visit = |record: ConsumedRecord| {
+                if record.key.as_deref().is_some_and(|key| ended_calls.contains(key)) {
+                    self.add_key(user_key(plan, log.store, record));
+                }
+            };
+            scan(instance, (partition, earlier), Isolation::ReadCommitted, &mut visit).await?;
+        }
         let mut is_behind = restored < offset;
         if !is_behind && !has_last {
             // The record was cleaned up, aborted, replaced or lost.
