@@ -8,6 +8,7 @@
 //! | [`partition`] | PartitionLeader, PartitionFollower, ReplicaFetcher | `actors/partition` |
 //! | [`storage`], [`cleaner`], [`mover`] | Storage, Cleaner, Mover | `actors/partition` |
 //! | [`coordinators`], [`group`], [`transaction`] | GroupCoordinator, TransactionCoordinator | `actors/group` |
+//! | [`failback_wait`] | | this one |
 //! | [`tiering`], [`share_partition`] | Archiver, RemoteCache, OffsetArchiver, SharePartition | this one |
 //! | [`quorum_guard`], [`peer_links`], [`broker`] | QuorumGuard, BrokerActor | this one |
 //! | [`node`], [`lag`], [`recovered_offsets`] | None: the handles and measurements for the network layer | this one |
@@ -17,6 +18,7 @@
 
 pub mod balancer;
 pub mod broker;
+pub mod failback_wait;
 pub mod lag;
 pub mod node;
 pub mod peer_links;

@@ -15,6 +15,7 @@ use odeon_quorum::Quorum;
 pub use odeon_quorum::{MemberError, QuorumStatus, ReplicaId, ReplicaProgress};
 
 use crate::controller::{ControllerHandle, InternalTopic};
+use crate::failback_wait::FailbackWait;
 use crate::group::GroupRouter;
 pub use crate::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::partition::RoutingTable;
@@ -70,6 +71,8 @@ pub struct NodeParts {
     pub limits: crate::limits::Limits,
     /// The operations that keep failing.
     pub stalls: Stalls,
+    /// Whether the node waits for a failback.
+    pub failback: FailbackWait,
     /// The scrubber's progress.
     pub scrub_progress: Watch<crate::storage::ScrubProgress>,
     /// The status of this node's Balancer, which is empty unless the node is the active controller.
@@ -122,6 +125,7 @@ impl NodeHandle {
     /// The handles that tiered storage uses.
     pub fn tiering_context(&self) -> TieringContext {
         TieringContext {
+            failback: self.failback.clone(),
             node_id: self.node_id,
             cluster_id: self.cluster_id.clone(),
             incarnation_id: self.incarnation_id,

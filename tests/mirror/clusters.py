@@ -265,12 +265,13 @@ class Odeon(Cluster):
     def __init__(self, site: Site, name: str = "odeon", count: int = 1, settings: str = "", binary="odeon") -> None:
         own = "odeon.cluster.secret.file={keys}/cluster.secret\nodeon.registry.listener={host}:8081\n"
         super().__init__(site, name, count, count, own + settings)
-        self.binary = binary
+        self.binary, self.options = binary, ""
         self.start()
 
     def command(self, node: int) -> str:
         host = self.hosts[node]
-        return f"{shlex.quote(self.binary)} start --config {host}.properties --console off --connect {host}:8083"
+        options = f"--config {host}.properties --console off --connect {host}:8083 {self.options}"
+        return f"{shlex.quote(self.binary)} start {options}"
 
     def state(self, topic: str) -> str | None:
         return self.config(topic).get("odeon.mirror.state")
@@ -289,7 +290,7 @@ class Kafka(Cluster):
 
     READY = r"Kafka Server started|KafkaServer id=\d+\] started"
 
-    def __init__(self, site: Site, count: int = 3, settings: str = SECURED + TIERED, version: str = "") -> None:
+    def __init__(self, site: Site, count: int = 3, settings: str = TIERED, version: str = "") -> None:
         has_zookeeper = "zookeeper.connect" in settings
         super().__init__(site, "kafka", count, 0 if has_zookeeper else 1, KAFKA + settings)
         self.java = f"java -cp '{old_jars(site.home, version)}/*:.' {SMALL}" if version else SMALL_JAVA

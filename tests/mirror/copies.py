@@ -90,4 +90,5 @@ def expect_copies(source: Cluster, target: Cluster, topics) -> int:
 def expect_positions(source: Cluster, target: Cluster, group: str) -> None:
     expected = source.positions(group)
     assert expected, f"{group} has no offsets"
+    expected = source.offsets(sorted({topic for topic, _ in expected}), OffsetSpec.earliest()) | expected
     eventually(f"{group} has the offsets {expected}", lambda: target.positions(group) == expected)

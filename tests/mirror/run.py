@@ -12,6 +12,7 @@ from pathlib import Path
 
 import access
 import cut_over
+import drill
 import faults
 import mirror_maker
 import remedies
@@ -31,7 +32,6 @@ SCENARIOS = {
     "monitoring": standby.monitoring,
     "failover": standby.failover,
     "capture": standby.capture,
-    "way-back": standby.way_back,
     "old-node": access.old_node,
     "cost": mirror_maker.cost,
 }
@@ -48,6 +48,9 @@ SINGLE = {
     "lost-node": remedies.lost_node,
     "rules": remedies.rules,
     "corruption": remedies.corruption,
+    "take-over": standby.take_over,
+    "drill": drill.drill,
+    "old-mirror": drill.old_mirror,
     "mirror-maker": mirror_maker.way_back,
 }
 

@@ -6,7 +6,7 @@ import socket
 import struct
 import time
 
-from applications import KEYS, Librdkafka
+from applications import KEYS, SCHEMA_ID, Librdkafka, Registry
 from clusters import HERE, TIERED, Cluster, Kafka, Odeon, Site, eventually, old_jars
 from copies import batches, catch_up, expect_copies, same
 from machines import blocks, until
@@ -35,11 +35,12 @@ class Migration:
 
     def cut_over(self) -> None:
         site, shop, (promote_group, rehearse, promote, last_status) = self.site, self.shop, self.steps
+        Registry(self.kafka).register(SCHEMA_ID, "id")
         for name in ("producer", "billing", "reports"):
             shop.start(name, self.kafka)
         self.read(20)
         eventually("the groups have committed", lambda: all(map(self.kafka.positions, ("billing", "reports"))))
-        catch_up(self.kafka, self.odeon, ["orders"])
+        catch_up(self.kafka, self.odeon, ["orders", "_schemas"])
         eventually("the status shows no problems", lambda: site.run(self.status))
         shop.stop("billing")
         site.run(promote_group)

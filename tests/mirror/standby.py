@@ -155,8 +155,8 @@ def capture(site: Site, kafka: Kafka) -> None:
     assert rows(standby, "lagging") == set(range(20))
 
 
-def way_back(site: Site, _: Kafka) -> None:
-    """From Odeon to Odeon and back. The primary has records of `unsaved` that the standby never got."""
+def take_over(site: Site) -> None:
+    """The way back without `failback`. The primary has records of `unsaved` that the standby never got."""
     primary, standby, topics = Odeon(site, "primary"), Odeon(site, "standby"), ["orders", "ledger", "unsaved"]
     for topic in topics:
         primary.create(topic, 2)
@@ -178,15 +178,14 @@ def way_back(site: Site, _: Kafka) -> None:
     site.run(blocks(PAGE, "Fail over")[0])
     work(standby)
 
-    take_over, promote = blocks(PAGE, "The way back")
-    site.start("copier", take_over)
+    site.copier("--take-over", "standby", "primary")
     expect_copies(standby, primary, ["orders", "ledger"])
     eventually("the status names the rejected topic", lambda: "unsaved" in primary.run("mirror status", code=3))
     same("the rejected topic", batches(primary, "unsaved"), unsaved)
     primary.run("topic delete unsaved")
     work(standby)
     eventually("the copier has taken the group over", lambda: primary.json("mirror status")["groups"])
-    site.run(promote)
+    primary.run("mirror promote --from standby:9092 --execute --wait 1m")
     expect_copies(standby, primary, topics)
     assert primary.positions("billing") == standby.positions("billing")
     assert primary.json("topic describe orders")[0]["id"] == topic_id

@@ -186,6 +186,7 @@ PAGES = {
     "cluster.md": cluster,
     "migrating.md": "it needs Kafka; see `xtask mirror` and `xtask adopt`",
     "mirroring.md": "it needs two clusters; see `xtask mirror`",
+    "failback.md": "it needs two clusters; see `xtask mirror drill`",
     "operations.md": operations,
     "profiles.md": "its addresses are examples",
     "monitoring.md": monitoring,

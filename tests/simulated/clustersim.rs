@@ -78,6 +78,8 @@ enum Suite {
     Mirror,
     /// A mirror follows a source whose topics change, through long outages of its copier.
     Standby,
+    /// A standby takes over, and `failback` is killed at every step of the way back.
+    Failback,
 }
 
 /// The result of a run.
@@ -118,6 +120,7 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, suite: Suite) -> Outcome
             Suite::Swarm => {
                 return swarm(World::new(Setup::new(seed), &clock, &rng, &history), planted).await;
             }
+            Suite::Failback => return Box::pin(mirror::failback::run(clock, rng, history)).await,
             Suite::Copies => spawn(Box::pin(tiering::copies::run(clock, rng, history))),
             Suite::Standby => spawn(Box::pin(mirror::standby::run(clock, rng, history))),
             Suite::Mirror => spawn(Box::pin(mirror::run(clock, rng, history))),

@@ -104,7 +104,7 @@ impl Pair {
         ended.expect("the command succeeds");
     }
 
-    fn spawn<F>(&self, name: &str, work: impl FnOnce(Clients) -> F) -> Process
+    pub fn spawn<F>(&self, name: &str, work: impl FnOnce(Clients) -> F) -> Process
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -150,13 +150,13 @@ impl Pair {
 }
 
 /// How a process reaches both clusters.
-struct Clients {
+pub struct Clients {
     source: ClientConfig,
     target: ClientConfig,
 }
 
 impl Clients {
-    async fn mirror(&self, config: MirrorConfig) -> Result<Mirror, MirrorError> {
+    pub async fn mirror(&self, config: MirrorConfig) -> Result<Mirror, MirrorError> {
         let source = Client::with_config(self.source.clone()).await?;
         let target = Client::with_config(self.target.clone()).await?;
         Mirror::new(source, target, config).await

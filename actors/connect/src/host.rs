@@ -61,6 +61,12 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
         Box::pin(async {})
     }
 
+    /// Whether the worker must stay out of its group, because its node waits for a failback.
+    #[doc(hidden)]
+    fn awaits_failback(&self) -> bool {
+        false
+    }
+
     /// The ids of workers whose processes are known to have exited. Their tasks move without a timeout.
     fn exited_workers(&self) -> BoxStream<'static, String> {
         Box::pin(stream::pending())

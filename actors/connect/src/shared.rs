@@ -278,10 +278,19 @@ impl Shared {
     ) -> Result<Vec<Stored>, ClientError> {
         let client = self.admin().await?;
         client.disable_auto_create(topic);
+        if !self.readers.lock().await.contains_key(topic) {
+            // This refreshes the client's metadata, which may have the id of a topic that a failback has replaced.
+            topics::exists(client, topic).await?;
+        }
         let new = || Arc::new(Mutex::new(PositionReader::new(client.clone(), topic)));
         let reader =
             Arc::clone(self.readers.lock().await.entry(topic.to_owned()).or_insert_with(new));
         reader.lock().await.read(connector, end).await
+    }
+
+    /// Makes the next task read its offsets topic from the start.
+    pub(crate) async fn forget_positions(&self) {
+        self.readers.lock().await.clear();
     }
 
     pub(crate) fn transactional_id(&self, task: &TaskId) -> String {

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use odeon_client::{Client, ClientError, ErrorCode, NewTopic, Topic};
 use odeon_model::config::ConfigMap;
-use odeon_model::mirror::MirrorState;
+use odeon_model::mirror::{MirrorState, RESERVED};
 
 /// Small segments let compaction keep short what a starting worker or task reads. Kafka allows no smaller ones.
 const SEGMENT_BYTES: &str = "1048576";
 const MIRRORED: &str =
     "the topic is a mirror's copy, so Connect waits for `odeon mirror promote` or `failover`";
+const REPLACED: &str =
+    "the topic was a mirror's copy, so Connect waits for a fresh copy for up to an hour";
+const AWAITED: &str = "the node has --await-failback, so Connect waits for `odeon mirror failback`";
 
 /// Whether a topic exists. This never creates it.
 pub(crate) async fn exists(client: &Client, name: &str) -> Result<bool, ClientError> {
@@ -81,6 +84,9 @@ pub(crate) async fn ensure_compacted(
     client.disable_auto_create(&name);
     let configs = [("cleanup.policy", "compact"), ("segment.bytes", SEGMENT_BYTES)];
     topic.configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    if !exists(client, &name).await? && is_reserved(client, &name).await? {
+        return Err(not_promoted(&name, REPLACED));
+    }
     if !ensure(client, topic).await? {
         return Ok(());
     }
@@ -93,14 +99,38 @@ pub(crate) async fn ensure_compacted(
     check_configs(&name, &configs.collect())
 }
 
+/// Whether a mirror is about to create a copy with this name.
+async fn is_reserved(client: &Client, name: &str) -> Result<bool, ClientError> {
+    match client.admin().topic_configs(RESERVED).await {
+        Ok(names) => Ok(names.iter().any(|one| one.name == name)),
+        // A cluster without mirroring has no such list.
+        Err(error)
+            if error.code() == Some(ErrorCode::UnknownTopicOrPartition)
+                || !error.is_retriable() =>
+        {
+            Ok(false)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn not_promoted(name: &str, reason: &str) -> ClientError {
+    // A producer would get the same code.
+    ClientError::Refused {
+        what: format!("use topic '{name}'"),
+        code: ErrorCode::NotEnoughReplicas,
+        message: Some(reason.to_owned()),
+    }
+}
+
+/// The error of a worker whose node waits for a failback.
+pub(crate) fn before_failback(name: &str) -> ClientError {
+    not_promoted(name, AWAITED)
+}
+
 fn check_configs(name: &str, configs: &ConfigMap) -> Result<(), ClientError> {
     if MirrorState::of(configs).is_some_and(MirrorState::is_read_only) {
-        // A producer would get the same code.
-        return Err(ClientError::Refused {
-            what: format!("use topic '{name}'"),
-            code: ErrorCode::NotEnoughReplicas,
-            message: Some(MIRRORED.to_owned()),
-        });
+        return Err(not_promoted(name, MIRRORED));
     }
     match configs.get("cleanup.policy") {
         Some(policy) if policy.trim() != "compact" => Err(ClientError::InvalidConfig(format!(
@@ -112,7 +142,10 @@ fn check_configs(name: &str, configs: &ConfigMap) -> Result<(), ClientError> {
 
 /// Whether [`ensure_compacted`] failed because the topic has not been promoted yet.
 pub(crate) fn is_mirrored(error: &ClientError) -> bool {
-    matches!(error, ClientError::Refused { message: Some(message), .. } if message == MIRRORED)
+    let ClientError::Refused { message: Some(message), .. } = error else {
+        return false;
+    };
+    [MIRRORED, REPLACED, AWAITED].contains(&message.as_str())
 }
 
 #[cfg(test)]

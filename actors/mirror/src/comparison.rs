@@ -24,11 +24,14 @@ use crate::positions::requests::{GROUP, check};
 use crate::progress::request_problem;
 use crate::promote::{Part, grown_sources};
 use crate::status::MirroredGroup;
-use crate::target::own;
-use crate::topics::WAS_COMPACTED;
+use crate::topics::marks::original_replicas;
+use crate::topics::{Pair, Role, Side, TOPICS_PER_SURVEY, WAS_COMPACTED, pairs, withheld_settings};
 use crate::{Mirror, MirrorError, MirroredTopic, SCHEMAS, problem, remedy};
 
 mod findings;
+mod guarantees;
+mod preview;
+mod schemas;
 
 pub(crate) use findings::Findings;
 pub use findings::parse_accepted;
@@ -53,6 +56,8 @@ pub(crate) struct Comparison {
     pub(crate) own_retention: BTreeSet<String>,
     /// Those of them whose own retention has a limit, which can explain removed records.
     expiring: BTreeSet<String>,
+    /// The topics whose primary is the target, with the replicas that they had there, if that is known.
+    primaries: BTreeMap<String, Option<i16>>,
     /// The part's groups that the mirror owns or may claim, sorted by id.
     pub(crate) groups: Vec<GroupCopy>,
     /// The groups that have a copy, or positions in any topic of the source.
@@ -97,7 +102,7 @@ impl Comparison {
         this.at_target = bounds(&mirror.target.endpoint, &partitions).await?;
         this.at_source = bounds(&mirror.source, &partitions).await?;
         this.time = mirror.clock().monotonic();
-        this.check_overrides(mirror).await?;
+        Box::pin(this.check_settings(mirror)).await?;
         this.check_bounds();
         this.check_replicas(mirror, &source).await?;
         this.check_groups(mirror).await?;
@@ -185,32 +190,53 @@ impl Comparison {
         self.others.retain(|copy| needed.contains(&*copy.name) && !mismatched.contains(&copy.name));
     }
 
-    async fn check_overrides(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
-        let names = Vec::from_iter(self.topics.iter().chain(&self.others).map(|copy| &*copy.name));
-        let admin = mirror.target.endpoint.admin();
-        let wanted = [OVERRIDES, "cleanup.policy", "retention.bytes", "retention.ms"];
-        for (name, settings) in admin.topics_configs(&names, &wanted).await? {
-            let mut limits = own(&settings?);
-            let keys = limits.remove(OVERRIDES).unwrap_or_default();
-            limits.retain(|key, _| keys.split(',').any(|one| one == key));
-            let policy = limits.remove("cleanup.policy");
-            let cause =
-                format!("the copy of topic '{name}' may lack records that the source retains");
-            if policy.is_some_and(|policy| policy.contains("compact")) {
-                self.findings.notes.push(format!("{cause}; it has its own compaction"));
-            } else if keys.split(',').any(|one| one == WAS_COMPACTED) {
-                let cause = format!("{cause}, because it had its own compaction");
-                let removed = problem(Some(&name), cause, remedy::REMOVED);
-                self.findings.block(&format!("removed:{name}"), removed);
-            }
-            if limits.values().any(|limit| !limit.trim().starts_with('-')) {
-                self.expiring.insert(name.clone());
-            }
-            if mirror.config.overrides_retention() || !limits.is_empty() {
-                self.own_retention.insert(name);
+    async fn check_settings(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
+        let names =
+            Vec::from_iter(self.topics.iter().chain(&self.others).map(|copy| copy.name.clone()));
+        for names in names.chunks(TOPICS_PER_SURVEY) {
+            let names = Vec::from_iter(names.iter().map(String::as_str));
+            for Pair { name, source, copy } in pairs(mirror, &names).await? {
+                let Some((source, copy)) = source?.zip(copy?) else {
+                    let code = ErrorCode::UnknownTopicOrPartition;
+                    return Err(rejection(format!("topic '{name}'"), code, None));
+                };
+                if find(&self.topics, &name).is_some() {
+                    guarantees::check_topic(&mut self.findings, &name, &source, &copy);
+                }
+                if Role::of(&source, &copy) == Role::Primary {
+                    for setting in withheld_settings(mirror, &source, &copy) {
+                        self.findings.notes.push(format!("topic '{name}' does not get {setting}"));
+                    }
+                    self.primaries.insert(name.clone(), original_replicas(&source.own));
+                }
+                self.check_overrides(mirror, name, copy);
             }
         }
+        if self.primaries.is_empty() && !self.topics.is_empty() {
+            guarantees::check_brokers(&mut self.findings, mirror).await?;
+        }
         Ok(())
+    }
+
+    fn check_overrides(&mut self, mirror: &Mirror, name: String, copy: Side) {
+        let (mut limits, is_primary) = (copy.own, self.primaries.contains_key(&name));
+        let keys = limits.remove(OVERRIDES).unwrap_or_default();
+        limits.retain(|key, _| keys.split(',').any(|one| one == key));
+        let policy = limits.remove("cleanup.policy");
+        let cause = format!("the copy of topic '{name}' may lack records that the source retains");
+        if policy.is_some_and(|policy| policy.contains("compact")) {
+            self.findings.notes.push(format!("{cause}; it has its own compaction"));
+        } else if keys.split(',').any(|one| one == WAS_COMPACTED) {
+            let cause = format!("{cause}, because it had its own compaction");
+            let removed = problem(Some(&name), cause, remedy::REMOVED);
+            self.findings.block(&format!("removed:{name}"), removed);
+        }
+        if is_primary || limits.values().any(|limit| !limit.trim().starts_with('-')) {
+            self.expiring.insert(name.clone());
+        }
+        if is_primary || mirror.config.overrides_retention() || !limits.is_empty() {
+            self.own_retention.insert(name);
+        }
     }
 
     fn check_bounds(&mut self) {
@@ -253,14 +279,18 @@ impl Comparison {
             let factor = |cluster: &Cluster| {
                 cluster.topic(name)?.partitions.iter().map(|one| one.replicas.len()).min()
             };
-            let Some((own, theirs)) =
-                factor(&target).zip(factor(source)).filter(|(own, theirs)| own < theirs)
+            let original = self.primaries.get(name).copied().flatten();
+            let original = original.map(|count| usize::from(count.unsigned_abs()));
+            let Some((own, theirs)) = factor(&target)
+                .zip(original.or(factor(source)))
+                .filter(|(own, theirs)| own < theirs)
             else {
                 continue;
             };
+            let whose = if original.is_some() { "earlier" } else { "source's" };
             let cause =
-                format!("the copy of topic '{name}' has {own} of its source's {theirs} replicas");
-            let expected = configured.unwrap_or(theirs).min(nodes);
+                format!("the copy of topic '{name}' has {own} of its {whose} {theirs} replicas");
+            let expected = original.or(configured).unwrap_or(theirs).min(nodes);
             if own < expected {
                 let remedy = format!(
                     "run `odeon partition reassign {name} --replicas` with {expected} of the nodes"
@@ -287,6 +317,10 @@ impl Comparison {
         for copy in &self.groups {
             let id = &copy.source.id;
             let name = format!("group:{id}");
+            // The commands print only the first notes.
+            if let Some(note) = copy.replay_note(&self.at_source) {
+                self.findings.notes.insert(0, note);
+            }
             if let Some(problem) = &copy.problem {
                 self.findings.add(&name, problem.clone());
             } else if metadata_size(copy) > limit {
@@ -338,8 +372,10 @@ impl Comparison {
             Err(error) => self.findings.notes.push(format!("users were not compared: {error}")),
         }
         if !scope.is_finished {
+            Box::pin(access::check_authorizers(mirror, &scope, &mut self.findings)).await;
             self.check_hidden_topics(mirror, names).await?;
             self.check_needed_topics(mirror).await?;
+            Box::pin(self.check_schemas(mirror)).await?;
             self.check_unused_groups(mirror).await?;
         }
         Ok(missing)
@@ -351,6 +387,14 @@ impl Comparison {
         mirror: &Mirror,
         mut names: BTreeSet<String>,
     ) -> Result<(), ClientError> {
+        // An ACL for all topics does not cover the control topic, which holds the connectors.
+        const CONTROL: &str = "odeon-connect-connect-cluster";
+        let has_copy = |is: fn(&str) -> bool| self.copies.iter().any(|one| is(&one.name));
+        if has_copy(|name| name.ends_with("-offsets"))
+            && !has_copy(|name| name.starts_with("odeon-connect-"))
+        {
+            names.insert(CONTROL.to_owned());
+        }
         names.retain(|name| {
             check_topic_name(name).is_ok()
                 && mirror.config.selects_topic(name)
@@ -367,6 +411,8 @@ impl Comparison {
                 "the source hides the selected topics that the mirror may not describe{example}"
             );
             let remedy = "grant it Describe on all topics there, or narrow the properties topics and topics.exclude";
+            let connect = "run `odeon acl add USER all topic:odeon-connect- --prefix` for its user in both clusters";
+            let remedy = if names == [CONTROL] { connect } else { remedy };
             self.findings.block("hidden:topics", problem(None, cause, remedy));
         }
         Ok(())

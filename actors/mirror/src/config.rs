@@ -21,7 +21,10 @@ pub struct MirrorConfig {
     /// `groups` and `groups.exclude`.
     pub groups: Selection,
     /// The topics that hold positions in other topics (`position.topics`). Default: `connect-offsets`.
+    /// The copier also recognizes Connect's offsets by their keys.
     pub position_topics: BTreeSet<String>,
+    /// Whether `position.topics` is set, so that its topics must exist.
+    pub requires_position_topics: bool,
     /// The settings that every copy gets instead of the source's (`topic.config.*`).
     pub topic_configs: ConfigMap,
     /// The most bytes that are fetched and not yet appended (`buffer.memory`). Default: 32 MiB.
@@ -34,6 +37,8 @@ pub struct MirrorConfig {
     pub replication_factor: Option<i16>,
     /// Whether existing topics and empty groups of the target are continued (`--take-over`).
     pub take_over: bool,
+    /// Whether the target is the primary of a failback, also if it has a new cluster id.
+    pub is_failback: bool,
     /// Whether ACLs are copied (`sync.acls`).
     pub sync_acls: bool,
     /// Whether client quotas are copied (`sync.quotas`).
@@ -48,12 +53,14 @@ impl Default for MirrorConfig {
             topics: Selection::default(),
             groups: Selection::default(),
             position_topics: ["connect-offsets".to_owned()].into(),
+            requires_position_topics: false,
             topic_configs: ConfigMap::new(),
             buffer_bytes: 32 * 1024 * 1024,
             bytes_per_second: None,
             fetch_wait_ms: 5_000,
             replication_factor: None,
             take_over: false,
+            is_failback: false,
             sync_acls: false,
             sync_quotas: false,
             accepted: BTreeSet::new(),
@@ -88,7 +95,10 @@ impl MirrorConfig {
                 self.accepted =
                     list(value).map(crate::status::parse_accepted).collect::<Result<_, _>>()?
             }
-            "position.topics" => self.position_topics = list(value).map(str::to_owned).collect(),
+            "position.topics" => {
+                self.position_topics = list(value).map(str::to_owned).collect();
+                self.requires_position_topics = true;
+            }
             "buffer.memory" => {
                 let bytes = value.parse().ok().filter(|n| *n >= MIN_BUFFER_BYTES);
                 self.buffer_bytes =
@@ -138,22 +148,33 @@ impl MirrorConfig {
 pub struct Selection {
     include: Option<Patterns>,
     exclude: Patterns,
+    skipped: BTreeSet<String>,
 }
 
 impl Selection {
     /// Whether the name is included and not excluded.
     pub fn contains(&self, name: &str) -> bool {
-        self.include.as_ref().is_none_or(|all| all.matches(name)) && !self.exclude.matches(name)
+        self.include.as_ref().is_none_or(|all| all.matches(name)) && !self.excludes(name)
+    }
+
+    /// Excludes these exact names too. A report does not show them.
+    pub(crate) fn skip(&mut self, names: impl IntoIterator<Item = String>) {
+        self.skipped.extend(names);
+    }
+
+    fn excludes(&self, name: &str) -> bool {
+        self.exclude.matches(name) || self.skipped.contains(name)
     }
 
     /// Whether the name is neither included nor excluded.
     pub(crate) fn omits(&self, name: &str) -> bool {
-        !self.contains(name) && !self.exclude.matches(name)
+        !self.contains(name) && !self.excludes(name)
     }
 
     /// The entries of the inclusion that match none of `names`.
     pub(crate) fn unmatched(&self, names: &[&str]) -> Vec<String> {
         let entries = self.include.iter().flat_map(|patterns| &patterns.0);
+        let entries = entries.filter(|(text, _)| !self.skipped.contains(text));
         let unmatched = entries.filter(|(text, pattern)| {
             !names.contains(&text.as_str()) && !names.iter().any(|name| pattern.is_match(name))
         });

@@ -24,6 +24,7 @@ use crate::progress::Progress;
 use crate::{Mirror, MirrorError, MirroredTopic, Offsets, SCHEMAS, run, topics};
 use flow::{Effect, Event, Flow};
 
+mod content;
 mod flow;
 pub(crate) mod history;
 mod locate;

@@ -5,12 +5,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use odeon_client::{ClientError, OpenTransaction};
+use odeon_client::{ClientError, Isolation, OffsetSpec, OpenTransaction};
+use odeon_kernel::clock::timeout;
 use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorReport, MirrorState};
 use odeon_model::{Offset, TopicPartition};
 
 use crate::endpoint::group;
 use crate::positions::coordinators::{Coordinators, Group, Positions};
+use crate::positions::group_copy::Bounds;
 use crate::positions::mismatch::find;
 use crate::positions::requests::retry;
 use crate::promote::Part;
@@ -19,6 +21,10 @@ use crate::status::{covers, reports};
 use crate::target::{Append, abort_markers};
 use crate::{MirrorConfig, MirrorError, MirroredTopic, Offsets, SCHEMAS, Target};
 
+mod retention;
+
+/// How the names of a failback's temporary topics start.
+pub(crate) const HISTORY_PREFIX: &str = "__odeon_history.";
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The topics and groups of a failover, and what they may lack.
@@ -81,6 +87,14 @@ impl Failover {
                 warnings
             }
         };
+        let all = target.endpoint.cluster().await?.topics();
+        for topic in all.iter().filter(|topic| topic.name.starts_with(HISTORY_PREFIX)) {
+            warnings.push(format!(
+                "an unfinished failback has left records in '{}', which their own topic may lack; unless you can \
+                 finish the failback, save them and those of its `__saved.` topic with `odeon consume`",
+                topic.name
+            ));
+        }
         match Box::pin(target.endpoint.admin().health(HEALTH_TIMEOUT)).await {
             Ok(mut health) => {
                 let is_chosen = |one: &TopicPartition| find(&topics, &one.topic).is_some();
@@ -88,6 +102,13 @@ impl Failover {
                 warnings.extend(health.problems.into_iter().map(|one| one.message));
             }
             Err(error) => warnings.push(format!("the target's health is unknown: {error}")),
+        }
+        let expiring = Box::pin(retention::warnings(target, &topics, &groups));
+        let unknown = "it is unknown which records retention deletes after the promotion";
+        match timeout(&**target.endpoint.clock(), HEALTH_TIMEOUT, expiring).await {
+            Ok(Ok(found)) => warnings.extend(found),
+            Ok(Err(error)) => warnings.push(format!("{unknown}: {error}")),
+            Err(_) => warnings.push(format!("{unknown}: a partition does not respond")),
         }
         Ok(Self { topics, groups: groups.into_iter().map(|group| group.id).collect(), warnings })
     }
@@ -114,7 +135,12 @@ impl Failover {
         let aborted = target.endpoint.admin().open_transactions(&partitions).await?;
         let aborts = aborts(&self.topics, &ends, &aborted, target.endpoint.clock().now_ms())?;
         target.append(aborts).await?;
-        cap_positions(target, &self.groups, &ends).await?;
+        let starts = target
+            .endpoint
+            .offsets(&partitions, OffsetSpec::Earliest, Isolation::ReadUncommitted)
+            .await?;
+        let bounds = Bounds { starts, ends: ends.clone() };
+        correct_positions(target, &self.groups, &bounds).await?;
         finish(target, &self.topics, &self.groups, &ends).await?;
         Ok(Outcome { ends: ends.into_iter().collect(), aborted })
     }
@@ -129,27 +155,36 @@ async fn read_groups(target: &Coordinators, ids: &[String]) -> Result<Vec<Group>
     error.map_or(Ok(groups), Err)
 }
 
-/// Lowers the positions that are beyond a copy which has lost its tail, where they would skip new records.
-async fn cap_positions(target: &Target, ids: &[String], ends: &Offsets) -> Result<(), ClientError> {
+async fn correct_positions(
+    target: &Target,
+    ids: &[String],
+    bounds: &Bounds,
+) -> Result<(), ClientError> {
     let coordinators = Coordinators::new(&target.endpoint);
     for group in retry(&target.endpoint, || read_groups(&coordinators, ids)).await? {
-        let capped = beyond(group.positions, ends);
-        if !capped.is_empty() {
+        let changed = corrections(group.positions, bounds);
+        if !changed.is_empty() {
             let commit =
-                coordinators.commit(&group.id, group.listed.kind, &capped, MirrorState::Sealed);
+                coordinators.commit(&group.id, group.listed.kind, &changed, MirrorState::Sealed);
             Box::pin(commit).await?;
         }
     }
     Ok(())
 }
 
-/// Returns the positions that exceed `ends`, lowered to those.
-fn beyond(mut positions: Positions, ends: &Offsets) -> Positions {
+/// Returns new values for the positions that are missing or outside their logs, where a consumer would skip records.
+fn corrections(mut positions: Positions, bounds: &Bounds) -> Positions {
+    let gaps = bounds.gaps(&positions, BTreeSet::new());
     positions.retain(|partition, position| {
         let before = position.offset;
-        position.offset = ends.get(partition).map_or(before, |end| before.min(*end));
-        position.offset < before
+        if let Some((start, end)) = bounds.starts.get(partition).zip(bounds.ends.get(partition)) {
+            // Sinks and stream tasks store metadata, and must notice themselves that records are gone.
+            let lowest = if position.metadata.is_empty() { *start } else { 0 };
+            position.offset = before.max(lowest).min(*end);
+        }
+        position.offset != before
     });
+    positions.extend(gaps);
     positions
 }
 
@@ -282,13 +317,16 @@ mod tests {
     }
 
     #[test]
-    fn only_a_position_beyond_its_copy_is_lowered() {
+    fn only_a_position_outside_its_copy_is_moved() {
         let position = |(topic, offset)| {
             (TopicPartition::new(topic, 0), odeon_client::CommittedOffset::at(offset))
         };
-        let ends = ["a", "b"].map(|topic| (TopicPartition::new(topic, 0), 90)).into();
-        let positions = [("a", 100), ("b", 90), ("c", 100)].map(position).into();
-        assert_eq!(beyond(positions, &ends), [position(("a", 90))].into());
+        let offsets = |offset| {
+            Offsets::from(["a", "b", "d"].map(|topic| (TopicPartition::new(topic, 0), offset)))
+        };
+        let bounds = Bounds { starts: offsets(5), ends: offsets(90) };
+        let positions = [("a", 100), ("b", 90), ("c", 100), ("d", 2)].map(position).into();
+        assert_eq!(corrections(positions, &bounds), [("a", 90), ("d", 5)].map(position).into());
     }
 
     #[test]

@@ -24,6 +24,7 @@ mod comparison;
 mod config;
 mod copier;
 mod endpoint;
+pub mod failback;
 pub mod failover;
 mod positions;
 mod progress;

@@ -3,7 +3,6 @@
 //! An application writes its output before it stores its position. A round therefore reads the positions, then the
 //! ends of all topics, and writes the positions when every copy is stable up to that end. After a failover,
 //! applications repeat work, and the state that they keep in topics can be ahead of their positions.
-//! Log starts rise last, so that they pass no position that was valid.
 //!
 //! A topic that needs an operator is left out of that rule, and holds back only the positions known to depend on it.
 
@@ -12,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join;
 use odeon_client::{ClientError, Cluster, Isolation, OffsetSpec};
 use odeon_kernel::Backoff;
 use odeon_kernel::clock::timeout;
@@ -19,6 +19,7 @@ use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorState};
 use odeon_model::{Offset, TopicPartition};
 
+use crate::access::{LOSS_REMEDY, LossWatch};
 use crate::comparison::Findings;
 use crate::copier::Copier;
 use crate::progress::{Area, Progress, request_problem};
@@ -26,15 +27,20 @@ use crate::target::{Append, partition_count, partitions};
 use crate::{Mirror, MirrorError, MirroredTopic, Offsets, problem, promote};
 
 pub(crate) mod coordinators;
+mod deletion;
+pub(crate) mod fence;
 pub(crate) mod group_copy;
 pub(crate) mod groups;
+mod log_starts;
 pub(crate) mod mismatch;
 pub(crate) mod requests;
 
 use coordinators::Group;
+use deletion::Deletions;
 use group_copy::{Bounds, Owner, failure};
 use groups::Groups;
 use mismatch::{Mismatch, find, mismatches};
+use requests::concurrently;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How long a round waits for a new partition to get its copy, or for a position topic, before it starts again.
@@ -64,18 +70,39 @@ struct Rounds {
     copier: Copier,
     progress: Progress,
     groups: Groups,
+    /// The position topics, as they were known when the round began.
+    held: BTreeSet<String>,
+    deletions: Deletions,
+    losses: LossWatch<String>,
 }
 
-/// Starts a round every five seconds, unless one is unfinished. Never returns.
+/// Copies positions and log starts. Never returns.
 pub(crate) async fn run(mirror: Mirror, copier: Copier, progress: Progress) {
+    let starts = Box::pin(log_starts::run(mirror.clone(), copier.clone(), progress.clone()));
+    join(starts, Box::pin(run_rounds(mirror, copier, progress))).await;
+}
+
+/// Starts a round every five seconds, unless one is unfinished.
+async fn run_rounds(mirror: Mirror, copier: Copier, progress: Progress) {
     let clock = mirror.clock().clone();
-    let rounds = Rounds { groups: Groups::new(&mirror), mirror, copier, progress };
+    let mut rounds = Rounds {
+        groups: Groups::new(&mirror),
+        held: BTreeSet::new(),
+        deletions: Deletions::default(),
+        losses: LossWatch::default(),
+        mirror,
+        copier,
+        progress,
+    };
     loop {
+        rounds.held = rounds.progress.position_topics();
         let next = clock.monotonic() + INTERVAL;
         let began_ms = clock.now_ms();
         let mut problems = Vec::new();
-        match Box::pin(rounds.round(&mut problems)).await {
+        let result = Box::pin(rounds.round(&mut problems)).await;
+        match result {
             Ok(groups) => rounds.progress.finish_round(began_ms, groups),
+            Err(_) if rounds.is_outdated() => continue,
             Err(Abandoned(cause)) => rounds.progress.hold_round(Some(cause)),
         }
         rounds.progress.set_problems(Area::Positions, problems);
@@ -98,8 +125,17 @@ impl Mirror {
 }
 
 impl Rounds {
+    fn holds_positions(&self, partition: &TopicPartition) -> bool {
+        self.held.contains(&*partition.topic)
+    }
+
+    /// Whether the copier has found a position topic whose end the round has not read in time.
+    fn is_outdated(&self) -> bool {
+        !self.progress.position_topics().is_subset(&self.held)
+    }
+
     /// Returns the number of groups that are being copied.
-    async fn round(&self, problems: &mut Vec<MirrorProblem>) -> Result<usize, Abandoned> {
+    async fn round(&mut self, problems: &mut Vec<MirrorProblem>) -> Result<usize, Abandoned> {
         let copies = self.mirror.copies().await?;
         match promote::grown_sources(&self.mirror, &copies).await {
             Ok(grown) => problems.extend(grown),
@@ -107,7 +143,10 @@ impl Rounds {
                 problems.push(request_problem(None, "check the sources of promoted topics", &error))
             }
         }
-        let noted = self.note(&copies).await?;
+        let mut noted = self.note(&copies).await?;
+        if let Err(error) = self.groups.read_topics(&mut noted.groups).await {
+            problems.push(request_problem(None, "find the topics that a group reads", &error));
+        }
         let mut unmatched = Findings::new(&self.mirror.config);
         unmatched.check_topic_names(&noted.source, &copies);
         problems.extend(unmatched.problems);
@@ -121,67 +160,91 @@ impl Rounds {
             |partition: &TopicPartition| find(&copies, &partition.topic).map(|copy| copy.state);
         bounds.ends.retain(|partition, _| state(partition).is_some_and(MirrorState::is_read_only));
 
-        let count = self.copy_groups(groups, &mut bounds, &stopped, problems).await?;
+        let mut ends = bounds.ends.clone();
+        ends.retain(|one, _| self.holds_positions(one) && state(one) == Some(MirrorState::Copying));
         if let Some(topic) = stopped.first()
-            && bounds.ends.keys().any(|one| self.mirror.holds_positions(one))
+            && let Some(held) = ends.keys().next()
         {
             let cause = format!(
-                "position.topics are not copied, because a connector may write to topic '{topic}'"
+                "position topics such as '{}' are not copied, because a connector may write to topic '{topic}'",
+                held.topic
             );
             problems.push(problem(
                 None,
                 cause,
                 "solve that topic's problem, or add it to topics.exclude",
             ));
-            bounds.ends.clear();
-            bounds.starts.retain(|one, _| !self.mirror.holds_positions(one));
+            ends.clear();
         }
-        let mut ends = bounds.ends;
-        ends.retain(|one, _| {
-            self.mirror.holds_positions(one) && state(one) == Some(MirrorState::Copying)
-        });
         let copied =
             timeout(&**self.mirror.clock(), COPY_TIMEOUT, self.copier.copy_up_to(&ends)).await;
         copied.map_err(|_| {
-            MirrorError::Rejected("a topic of position.topics is not copied yet".to_owned())
+            MirrorError::Rejected("a position topic is not copied yet".to_owned())
         })??;
-        if !self.mirror.config.overrides_retention() {
-            self.raise_log_starts(&copies, bounds.starts).await?;
+        // Groups come last, because their output can be in a topic that only looks like Connect's.
+        let count =
+            Box::pin(self.copy_groups(groups, &copies, &bounds, &stopped, problems)).await?;
+        if let Some(assigned) = self.copier.assignments() {
+            bounds.starts.retain(|one, _| ends.contains_key(one));
+            Box::pin(log_starts::raise(&self.mirror, &assigned, bounds.starts)).await?;
         }
         Ok(count)
     }
 
-    /// Returns the number of copied groups. Lowers the log starts that would pass a position which was not updated.
+    /// Returns the number of copied groups.
     async fn copy_groups(
-        &self,
+        &mut self,
         groups: Vec<Group>,
-        bounds: &mut Bounds,
+        topics: &[MirroredTopic],
+        bounds: &Bounds,
         stopped: &BTreeSet<String>,
         problems: &mut Vec<MirrorProblem>,
     ) -> Result<usize, ClientError> {
         let Mirror { source, target, config, .. } = &self.mirror;
         let mirrored = target.groups(config).await?;
-        let mut outdated = self.groups.pair(groups, &mirrored).await?;
-        outdated.retain_mut(|copy| copy.plan(bounds, &source.id, config.take_over));
-        problems.extend(outdated.iter().filter_map(|copy| copy.problem.clone()));
-        outdated.retain(|copy| copy.is_ours() && copy.owner != Owner::Mirror(MirrorState::Sealed));
-        let count = outdated.len();
-        let copies = Vec::from_iter(outdated.extract_if(.., |copy| {
+        let mut orphans = mirrored.clone();
+        orphans.retain(|one| {
+            one.state == MirrorState::Promoted
+                && one.source == source.id
+                && groups.binary_search_by(|group| group.id.cmp(&one.id)).is_err()
+        });
+        let mut copies = self.groups.pair(groups, &mirrored).await?;
+        copies.retain_mut(|copy| copy.plan(bounds, &source.id, config.take_over));
+        let mut deleted = self.deletions.due(&copies, bounds, self.mirror.clock().monotonic());
+        copies.retain(|copy| !deleted.contains(&copy.source.id));
+        problems.extend(copies.iter().filter_map(|copy| copy.problem.clone()));
+        copies.retain(|copy| copy.is_ours() && copy.owner != Owner::Mirror(MirrorState::Sealed));
+        let count = copies.len();
+
+        let mut losing = deleted.clone();
+        losing.extend(
+            copies.iter().filter(|copy| copy.goes_back()).map(|copy| copy.source.id.clone()),
+        );
+        let loss = Box::pin(self.losses.update(&self.mirror, topics, losing)).await;
+        if let Some(cause) = loss {
+            deleted.retain(|id| !self.losses.holds(id));
+            copies.retain(|copy| !self.losses.holds(&copy.source.id));
+            let cause = format!("offsets that the source lacks are kept, because {cause}");
+            problems.push(problem(None, cause, LOSS_REMEDY));
+        }
+        copies.retain(|copy| {
             !stopped.iter().any(|topic| is_streams_topic_of(&copy.source.id, topic))
-        }));
-        let results = self.groups.copy(&copies).await;
-        for (copy, result) in copies.into_iter().zip(results) {
-            problems.extend(result.as_ref().err().map(failure));
-            if result.is_err() || copy.problem.is_some() {
-                outdated.push(copy);
+        });
+        let mut results = self.groups.copy(&copies).await;
+        // During a hand-over, the command decides about the groups.
+        if topics.iter().all(|topic| topic.state != MirrorState::Sealed) {
+            let removals =
+                Vec::from_iter(deleted.iter().map(|id| deletion::remove(&target.endpoint, id)));
+            results.extend(concurrently(removals).await);
+        }
+        // An interrupted removal leaves the state of a group that neither cluster has.
+        if !orphans.is_empty() && topics.iter().any(|topic| topic.state == MirrorState::Copying) {
+            let listed = self.groups.target.list().await?;
+            for one in orphans.iter().filter(|one| !listed.contains_key(&one.id)) {
+                results.push(deletion::unset_state(&target.endpoint, &one.id).await);
             }
         }
-        for (partition, position) in outdated.iter().flat_map(|copy| copy.existing.positions()) {
-            bounds
-                .starts
-                .entry(partition.clone())
-                .and_modify(|start| *start = position.offset.min(*start));
-        }
+        problems.extend(results.iter().filter_map(|result| result.as_ref().err().map(failure)));
         Ok(count)
     }
 
@@ -193,7 +256,7 @@ impl Rounds {
         let starts = mirror.source_offsets(&all, OffsetSpec::Earliest).await?;
         let mirrored = mirror.target.groups(&mirror.config).await?;
         let groups = self.groups.read(&mirrored, false).await?;
-        all.retain(|one| mirror.holds_positions(one));
+        all.retain(|one| self.holds_positions(one));
         let mut ends = mirror.source_offsets(&all, OffsetSpec::Latest).await?;
 
         // The positions may depend on a topic that is newer than the first list.
@@ -205,7 +268,7 @@ impl Rounds {
             return Err(Abandoned(mismatch.problem(topic)));
         }
         let mut others = self.selected_partitions(&source, copies, &stopped);
-        others.retain(|one| !mirror.holds_positions(one));
+        others.retain(|one| !self.holds_positions(one));
         ends.extend(mirror.source_offsets(&others, OffsetSpec::Latest).await?);
         let bounds = Bounds { starts, ends };
         Ok(Noted { source, groups, bounds, stopped })
@@ -251,6 +314,9 @@ impl Rounds {
         let started = clock.monotonic();
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
         loop {
+            if self.is_outdated() {
+                return Err(MirrorError::Rejected("a position topic is new".to_owned()).into());
+            }
             let waited = clock.monotonic().saturating_sub(started);
             let copies = mirror.copies().await?;
             let is_noted = |name: &str| {
@@ -285,7 +351,7 @@ impl Rounds {
     ) -> Result<Option<(TopicPartition, Offset)>, ClientError> {
         let mut ends = ends.clone();
         ends.retain(|one, _| {
-            !self.mirror.holds_positions(one)
+            !self.holds_positions(one)
                 && find(copies, &one.topic).is_some_and(|copy| copy.state.is_read_only())
         });
         let partitions = Vec::from_iter(ends.keys().cloned());
@@ -315,27 +381,6 @@ impl Rounds {
         };
         let held = problem(Some(&partition.topic), format!("{partition} {cause}"), remedy);
         self.progress.hold_round(Some(held));
-        Ok(())
-    }
-
-    async fn raise_log_starts(
-        &self,
-        copies: &[MirroredTopic],
-        mut starts: Offsets,
-    ) -> Result<(), ClientError> {
-        let is_copying =
-            |copy: &MirroredTopic| copy.state == MirrorState::Copying && copy.error.is_none();
-        starts.retain(|one, start| *start > 0 && find(copies, &one.topic).is_some_and(is_copying));
-        let partitions = Vec::from_iter(starts.keys().cloned());
-        let target = &self.mirror.target;
-        let current = target
-            .endpoint
-            .offsets(&partitions, OffsetSpec::Earliest, Isolation::ReadUncommitted)
-            .await?;
-        starts.retain(|one, start| current.get(one) < Some(start));
-        if !starts.is_empty() {
-            target.append(log_start_appends(copies, &starts, MirrorState::Copying)).await?;
-        }
         Ok(())
     }
 }

@@ -29,6 +29,7 @@ pub(crate) enum Area {
     Compaction,
     Copier,
     Positions,
+    LogStarts,
     Access,
 }
 
@@ -40,7 +41,12 @@ pub(crate) struct Summary {
     pub(crate) remaining_bytes: Option<u64>,
     /// Since the previous summary.
     pub(crate) copied_bytes: u64,
+    /// The topics that have not caught up since the copier started.
     pub(crate) first_copy: Vec<Arc<str>>,
+    /// The topics of which an earlier copier has copied records, or may have.
+    pub(crate) resumed: BTreeSet<Arc<str>>,
+    /// The topics in which it has found Connect's offsets.
+    pub(crate) position_topics: BTreeSet<String>,
     /// For each topic, the time up to which its copy is complete.
     pub(crate) complete_ms: BTreeMap<Arc<str>, i64>,
     pub(crate) problems: Vec<MirrorProblem>,
@@ -61,12 +67,38 @@ struct State {
     problems: BTreeMap<Area, Vec<MirrorProblem>>,
     complete_ms: BTreeMap<Arc<str>, i64>,
     stopped_topics: usize,
+    /// The configured position topics, and those that the copier has found.
+    position_topics: [BTreeSet<String>; 2],
+    first_copies: FirstCopies,
     /// When the last logged hold of a round began.
     logged_hold_ms: Option<i64>,
     /// Whether the skipped offsets of a stored report are included.
     has_merged: bool,
     /// When each recent summary came, and the bytes that were copied until then.
     samples: Vec<(Duration, u64)>,
+}
+
+/// Tells a first copy from the lag that a restarted copier finds.
+#[derive(Debug, Default)]
+struct FirstCopies {
+    /// [`Summary::first_copy`], once there is a summary.
+    behind: Option<Vec<Arc<str>>>,
+    resumed: BTreeSet<Arc<str>>,
+    /// The unfinished topics of the stored report, if it lists them all.
+    inherited: Option<Vec<String>>,
+}
+
+impl FirstCopies {
+    fn unfinished(&self) -> Vec<String> {
+        let Some(behind) = &self.behind else {
+            return self.inherited.clone().unwrap_or_default();
+        };
+        let mut names = Vec::from_iter(behind.iter().map(ToString::to_string));
+        if let Some(inherited) = &self.inherited {
+            names.retain(|name| inherited.contains(name) || !self.resumed.contains(name.as_str()));
+        }
+        names
+    }
 }
 
 impl Progress {
@@ -77,9 +109,10 @@ impl Progress {
             selection: mirror.config.selection(),
             ..MirrorReport::default()
         };
+        let position_topics = [mirror.config.position_topics.clone(), BTreeSet::new()];
         Self {
             clock: Arc::clone(mirror.clock()),
-            state: Arc::new(Mutex::new(State { report, ..State::default() })),
+            state: Arc::new(Mutex::new(State { report, position_topics, ..State::default() })),
             is_comparison_due: Arc::new(watch::Sender::new(false)),
         }
     }
@@ -87,12 +120,24 @@ impl Progress {
     pub(crate) fn report(&self) -> MirrorReport {
         let state = locks::lock(&self.state);
         let problems = state.problems.values().flatten();
+        let first_copy = state.first_copies.unfinished();
         MirrorReport {
+            first_copy_count: first_copy.len() as u64,
+            first_copy: first_copy.into_iter().take(MAX_ENTRIES).collect(),
             time_ms: self.clock.now_ms(),
             problem_count: problems.clone().count() as u64,
             problems: problems.take(MAX_ENTRIES).cloned().collect(),
             ..state.report.clone()
         }
+    }
+
+    pub(crate) fn has_problems(&self, area: Area) -> bool {
+        locks::lock(&self.state).problems.get(&area).is_some_and(|all| !all.is_empty())
+    }
+
+    /// The topics that are copied only as far as a round of positions requests.
+    pub(crate) fn position_topics(&self) -> BTreeSet<String> {
+        locks::lock(&self.state).position_topics.iter().flatten().cloned().collect()
     }
 
     /// Replaces an actor's problems, and logs the new ones.
@@ -160,9 +205,12 @@ impl Progress {
         report.lag = summary.lag;
         report.remaining_bytes = summary.remaining_bytes;
         report.copied_bytes += summary.copied_bytes;
-        report.first_copy_count = summary.first_copy.len() as u64;
-        report.first_copy =
-            summary.first_copy.iter().take(MAX_ENTRIES).map(ToString::to_string).collect();
+        state.first_copies.behind = Some(summary.first_copy);
+        state.first_copies.resumed = summary.resumed;
+        for topic in summary.position_topics.difference(&state.position_topics[1]) {
+            tracing::info!(%topic, "the topic has Connect's offsets, so the mirror copies it after the other topics");
+        }
+        state.position_topics[1] = summary.position_topics;
         if let Some((then, bytes)) = state.samples.first().filter(|(then, _)| *then < now) {
             let rate = (report.copied_bytes - bytes) as f64 / (now - *then).as_secs_f64();
             report.bytes_per_second = rate as u64;
@@ -195,11 +243,14 @@ impl Progress {
         report.skipped.truncate(MAX_ENTRIES);
     }
 
-    /// Keeps the skipped offsets of a stored report, which is a predecessor's or else a concurrent copier's.
+    /// Keeps the skipped offsets of a stored report, and its first copies if it is a predecessor's.
     pub(crate) fn keep_skipped(&self, stored: MirrorReport) {
         let state = &mut *locks::lock(&self.state);
         let is_first = !std::mem::replace(&mut state.has_merged, true);
         let is_predecessor = is_first && stored.time_ms < state.report.started_ms;
+        if is_predecessor && stored.first_copy_count == stored.first_copy.len() as u64 {
+            state.first_copies.inherited = Some(stored.first_copy.clone());
+        }
         merge_skipped(&mut state.report, stored, is_predecessor);
     }
 
@@ -258,7 +309,10 @@ pub(crate) fn request_problem(
             "grant the copier Read and DescribeConfigs at the source, and all operations at the target"
         }
         Some(InconsistentClusterId) => {
-            "make the address lead to the original cluster again, or restart the copier if that was recovered"
+            "make the address lead to the original cluster, or restart the copier if that was recovered or rebuilt"
+        }
+        Some(ErrorCode::KafkaStorageError) => {
+            "free space on that disk, or replace it if it has failed; the copier keeps retrying"
         }
         Some(ErrorCode::InvalidReplicationFactor) => {
             "start or add nodes at the target, or lower the mirror's replication.factor"
@@ -281,6 +335,16 @@ mod tests {
             ..problem(Some(topic), "", "")
         });
         MirrorReport { skipped_offsets, skipped: entries.collect(), ..MirrorReport::default() }
+    }
+
+    #[test]
+    fn lag_after_a_restart_is_no_first_copy() {
+        let mut copies =
+            FirstCopies { inherited: Some(vec!["partial".to_owned()]), ..FirstCopies::default() };
+        assert_eq!(copies.unfinished(), ["partial"]);
+        copies.behind = Some(vec!["new".into(), "old".into(), "partial".into()]);
+        copies.resumed = BTreeSet::from(["old".into(), "partial".into()]);
+        assert_eq!(copies.unfinished(), ["new", "partial"]);
     }
 
     #[test]

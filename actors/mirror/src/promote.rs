@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use odeon_client::{ClientError, Isolation, OffsetSpec};
 use odeon_kernel::clock::timeout;
+use odeon_model::TopicPartition;
 use odeon_model::mirror::{MirrorState, split_error};
 
 use self::hand_over::{finish, left_without_schemas, set_states};
@@ -126,7 +127,8 @@ impl Comparison {
             ("has records that are not copied yet", remedy),
         );
         for copy in &self.groups {
-            if copy.changed.keys().any(|one| !copy.existing.positions().contains_key(one)) {
+            let mut committed = copy.changed.keys().filter(|one| !copy.filled.contains_key(*one));
+            if committed.any(|one| !copy.existing.positions().contains_key(one)) {
                 let id = &copy.source.id;
                 let cause = format!(
                     "group '{id}' has new positions, which may not fit into odeon.limit.groups.bytes"
@@ -141,6 +143,8 @@ struct Promoter<'a> {
     mirror: &'a Mirror,
     part: &'a Part,
     groups: Groups,
+    /// The source's partitions that are known to be read-only, in a failback.
+    fenced: Option<&'a BTreeSet<TopicPartition>>,
 }
 
 /// Promotes a part of a mirror, or without `execute` only checks it. Whatever it does not promote returns to `copying`.
@@ -154,8 +158,21 @@ pub async fn promote(
     part: &Part,
     execute: bool,
 ) -> Result<Promotion, MirrorError> {
-    let groups = Groups::new(mirror);
-    let promoter = Promoter { mirror, part, groups };
+    Box::pin(run(Promoter { mirror, part, groups: Groups::new(mirror), fenced: None }, execute))
+        .await
+}
+
+/// Promotes a whole mirror, if all partitions of its source are `fenced`. They cannot grow, so it does not wait.
+pub(crate) async fn promote_fenced(
+    mirror: &Mirror,
+    fenced: &BTreeSet<TopicPartition>,
+) -> Result<Promotion, MirrorError> {
+    let (part, groups) = (&Part::default(), Groups::new(mirror));
+    Box::pin(run(Promoter { mirror, part, groups, fenced: Some(fenced) }, true)).await
+}
+
+async fn run(promoter: Promoter<'_>, execute: bool) -> Result<Promotion, MirrorError> {
+    let mirror = promoter.mirror;
     let mut first = Box::pin(promoter.survey()).await?;
     if !execute {
         let (mut last, missing) = Box::pin(promoter.survey_again(&first)).await?;
@@ -191,7 +208,9 @@ pub async fn promote(
 impl Promoter<'_> {
     async fn sleep_until(&self, time: Duration) {
         let clock = self.mirror.clock();
-        clock.sleep(time.saturating_sub(clock.monotonic())).await;
+        if self.fenced.is_none() {
+            clock.sleep(time.saturating_sub(clock.monotonic())).await;
+        }
     }
 
     /// Returns what an interrupted command has sealed to `copying`.
@@ -321,6 +340,10 @@ impl Promoter<'_> {
             add(&mut found.findings, &format!("topic:{topic}"), mismatch.problem(topic));
         }
         let (partitions, ends) = (found.partitions(), &found.at_source.ends);
+        let is_open = |one: &&TopicPartition| self.fenced.is_some_and(|all| !all.contains(*one));
+        if let Some(one) = partitions.iter().find(is_open) {
+            found.findings.require(format!("{one} is new at the source"), "run the command again");
+        }
         let mut stable = mirror
             .source
             .offsets(&partitions, OffsetSpec::Latest, Isolation::ReadCommitted)
@@ -427,8 +450,6 @@ fn require_equal(
 
 #[cfg(test)]
 mod tests {
-    use odeon_model::TopicPartition;
-
     use super::*;
     use crate::positions::mismatch::tests::copy;
 

@@ -6,13 +6,16 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use odeon_client::{ClientError, NewTopic, Producer, ProducerConfig, Record};
+use odeon_kernel::clock::timeout;
 use odeon_kernel::supervisor::{RootSupervisor, SupervisorOptions};
 use odeon_kernel::{ChildSpec, Supervisor};
+use odeon_model::ErrorCode;
 use odeon_model::mirror::{MirrorReport, REPORT_TOPIC};
 
 use crate::copier::Copier;
+use crate::endpoint::{Endpoint, rejection};
 use crate::progress::{Area, Progress, request_problem};
-use crate::{Mirror, MirrorError, access, positions, topics};
+use crate::{Mirror, MirrorError, Target, access, positions, topics};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the stored report is read, for the offsets that other copiers have skipped.
@@ -30,7 +33,7 @@ const REPORT_SETTINGS: [(&str, &str); 3] =
 pub struct RunningMirror {
     /// Restarts the actors. It ends if they fail too often.
     pub supervisor: RootSupervisor,
-    progress: Progress,
+    pub(crate) progress: Progress,
 }
 
 impl RunningMirror {
@@ -80,6 +83,63 @@ impl Mirror {
         let supervisor = supervise(self, children).await?;
         Ok(RunningMirror { supervisor, progress })
     }
+
+    /// Completes when the target's address leads to a new cluster without topics, and the source is still the same.
+    /// A cluster with topics may be another one's, behind a wrong address.
+    pub async fn target_rebuilt(&self) {
+        let target = &self.target.endpoint;
+        loop {
+            self.clock().sleep(REPORT_INTERVAL).await;
+            if target.check_id(target.client.cluster().id.as_deref()).is_err()
+                && let Ok(new) = target.admin().cluster().await
+                && new.topics().iter().all(|topic| topic.name.starts_with("__"))
+                && self.source.metadata([]).await.is_ok()
+            {
+                return;
+            }
+        }
+    }
+}
+
+impl Target {
+    /// Reports a copier that waits for its source, and so does not know the source's id, or that the wait is over.
+    /// A failure is only logged.
+    pub async fn report_wait(&self, waiting: &MirrorReport, is_over: bool) {
+        self.endpoint.client.disable_auto_create(REPORT_TOPIC);
+        let write = Box::pin(async {
+            if is_over {
+                let producer = self.endpoint.client.producer(ProducerConfig::default())?;
+                let tombstone = Record::to(REPORT_TOPIC).partition(0).key(waiting.key());
+                return producer.send(tombstone).await.map(drop);
+            }
+            let stored = self.endpoint.admin().mirror_reports(REPORT_INTERVAL).await;
+            let report = continued(stored.unwrap_or_default(), waiting);
+            write_report(self, &report, &mut None).await
+        });
+        let written = timeout(&**self.endpoint.clock(), 2 * REPORT_INTERVAL, write).await;
+        if !matches!(written, Ok(Ok(()))) {
+            let error = written.ok().and_then(Result::err).map(|error| error.to_string());
+            tracing::warn!(error, "the copier cannot report its wait to the target");
+        }
+    }
+}
+
+/// Continues the report of a waiting copier's predecessor, whose lag and skipped offsets a failover shows.
+fn continued(stored: Vec<MirrorReport>, waiting: &MirrorReport) -> MirrorReport {
+    let earlier = stored.into_iter().find(|one| {
+        one.selection == waiting.selection
+            && !one.source_cluster_id.is_empty()
+            && (one.time_ms < waiting.started_ms || one.started_ms == waiting.started_ms)
+    });
+    MirrorReport {
+        time_ms: waiting.time_ms,
+        started_ms: waiting.started_ms,
+        bytes_per_second: 0,
+        round_held_by: None,
+        problems: waiting.problems.clone(),
+        problem_count: waiting.problem_count,
+        ..earlier.unwrap_or_else(|| waiting.clone())
+    }
 }
 
 pub(crate) async fn supervise(
@@ -107,7 +167,7 @@ async fn report(mirror: Mirror, progress: Progress) {
                 progress.keep_skipped(stored);
             }
         }
-        let error = write_report(&mirror, &progress, &mut producer).await.err();
+        let error = write_report(&mirror.target, &progress.report(), &mut producer).await.err();
         written += u64::from(error.is_none());
         let problem = error.map(|error| request_problem(None, "write the report", &error));
         progress.set_problems(Area::Reporter, problem.into_iter().collect());
@@ -115,36 +175,39 @@ async fn report(mirror: Mirror, progress: Progress) {
     }
 }
 
+/// Creates the topic of the reports, unless it exists.
+pub(crate) async fn report_producer(target: &Endpoint) -> Result<Producer, ClientError> {
+    // It fails if the address leads to another cluster.
+    target.metadata([REPORT_TOPIC]).await?;
+    let topic = vec![NewTopic {
+        replication_factor: Some(REPORT_REPLICAS),
+        partitions: Some(1),
+        configs: REPORT_SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        ..NewTopic::named(REPORT_TOPIC)
+    }];
+    for (_, created) in target.create_topics(topic, true).await? {
+        created?;
+    }
+    target.client.producer(ProducerConfig::default())
+}
+
 /// Leaves no producer after a failure, so that the next call creates the topic again.
 async fn write_report(
-    mirror: &Mirror,
-    progress: &Progress,
+    target: &Target,
+    report: &MirrorReport,
     kept: &mut Option<Producer>,
 ) -> Result<(), ClientError> {
-    let target = &mirror.target.endpoint;
+    let target = &target.endpoint;
     let producer = match kept.take() {
         Some(producer) => producer,
-        None => {
-            // It fails if the address leads to another cluster.
-            target.metadata([REPORT_TOPIC]).await?;
-            let topic = vec![NewTopic {
-                replication_factor: Some(REPORT_REPLICAS),
-                partitions: Some(1),
-                configs: REPORT_SETTINGS
-                    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                    .into(),
-                ..NewTopic::named(REPORT_TOPIC)
-            }];
-            for (_, created) in target.create_topics(topic, true).await? {
-                created?;
-            }
-            target.client.producer(ProducerConfig::default())?
-        }
+        None => report_producer(target).await?,
     };
-    let report = progress.report();
-    let json = serde_json::to_vec(&report)
+    let json = serde_json::to_vec(report)
         .map_err(|error| ClientError::InvalidConfig(error.to_string()))?;
-    producer.send(Record::to(REPORT_TOPIC).partition(0).key(report.key()).value(json)).await?;
+    // A rebuilt target lacks the topic, for which the producer would wait for minutes.
+    let sent = producer.send(Record::to(REPORT_TOPIC).partition(0).key(report.key()).value(json));
+    let late = |_| rejection(format!("topic '{REPORT_TOPIC}'"), ErrorCode::RequestTimedOut, None);
+    timeout(&**target.clock(), 4 * REPORT_INTERVAL, sent).await.map_err(late)??;
     *kept = Some(producer);
     Ok(())
 }

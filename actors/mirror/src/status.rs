@@ -46,6 +46,8 @@ pub struct Status {
     pub missing: Missing,
     /// The accepted problems, and differences that are not problems.
     pub notes: Vec<String>,
+    /// Whether all copies follow another cluster than the given source.
+    pub follows_another: bool,
 }
 
 impl Target {
@@ -73,6 +75,9 @@ impl Status {
             ..Self::default()
         };
         let now_ms = target.endpoint.clock().now_ms();
+        let is_copy =
+            |one: &&MirroredTopic| one.state.is_read_only() && config.selects_topic(&one.name);
+        let followed = status.topics.iter().find(is_copy).map(|one| one.source.cluster_id.clone());
         status.topics.retain(|topic| {
             is_wanted(&topic.source.cluster_id) && config.selects_topic(&topic.name)
         });
@@ -81,6 +86,20 @@ impl Status {
             is_wanted(&one.source_cluster_id) && now_ms.saturating_sub(one.time_ms) <= MAX_AGE_MS
         });
         status.problems = status.find_problems(config, now_ms);
+        if let Some((found, followed)) = source_id.zip(followed)
+            && status.topics.is_empty()
+        {
+            if status.copiers.is_empty() {
+                status.problems.clear();
+            }
+            let cause = format!(
+                "the source's address leads to cluster {found}, but the target's copies follow cluster {followed}"
+            );
+            let remedy = "correct the address, or run `odeon mirror failover` if their source is lost; only a second \
+                          source needs a copier of its own";
+            status.problems.insert(0, problem(None, cause, remedy));
+            status.follows_another = true;
+        }
         Ok(status)
     }
 
@@ -91,7 +110,9 @@ impl Status {
     pub async fn of_mirror(mirror: &Mirror) -> Result<Self, MirrorError> {
         let mut status =
             Self::of_target(&mirror.target, &mirror.config, Some(&mirror.source.id)).await?;
-        if let Err(error) = Box::pin(status.compare(mirror)).await {
+        if !status.follows_another
+            && let Err(error) = Box::pin(status.compare(mirror)).await
+        {
             status.add_source_failure(&error);
         }
         Ok(status)
@@ -106,7 +127,8 @@ impl Status {
 
     /// The offsets that all copies lack, from the source or else from the copiers.
     pub fn lag(&self) -> Option<u64> {
-        let reported = self.copiers.iter().map(|one| one.lag).reduce(u64::saturating_add);
+        let copiers = self.copiers.iter().filter(|one| !one.source_cluster_id.is_empty());
+        let reported = copiers.map(|one| one.lag).reduce(u64::saturating_add);
         let measured =
             self.lags.as_ref().map(|lags| lags.values().copied().fold(0, u64::saturating_add));
         measured.or(reported)
@@ -179,7 +201,7 @@ impl Status {
             problems.push(problem(
                 None,
                 "the target has no copies of this source and selection",
-                "start `odeon mirror run`",
+                "start `odeon mirror run`, or see its log if it runs",
             ));
         }
         problems

@@ -1,7 +1,7 @@
 //! The actor that compares the topics of both clusters.
 //!
 //! Supervised by: the mirror.
-//! Owns: the creation of copies, their partitions and settings, and the copier's assignments. It deletes nothing.
+//! Owns: the creation of copies, their partitions and settings, and the copier's assignments. It deletes no record.
 //! Receives: the copier's requests for an early comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,23 +10,29 @@ use std::time::Duration;
 
 use odeon_client::{ClientError, ConfigChange, NewTopic};
 use odeon_model::ErrorCode;
-use odeon_model::mirror::{self, MirrorProblem, PROMOTED_END};
+use odeon_model::mirror::{self, MirrorProblem, MirrorSource, MirrorState, PROMOTED_END};
 
 use crate::copier::{self, Assignments, Copier, Schemas};
 use crate::progress::{Area, Progress, request_problem};
 use crate::promote::hand_over::REGISTRY_OWNER;
 use crate::{Mirror, MirrorError, MirroredTopic, SCHEMAS, problem};
-use plan::{Pair, Planner, Side, Step};
-use settings::Desired;
-pub(crate) use settings::WAS_COMPACTED;
+use creation::Census;
+pub(crate) use marks::{Role, WAS_COMPACTED};
+pub(crate) use plan::{Pair, Side, tombstone_period};
+use plan::{Planner, Step};
+pub(crate) use survey::{TOPICS_PER_SURVEY, pairs, sides};
 
 pub(crate) mod compaction;
+mod creation;
+pub(crate) mod marks;
 mod plan;
+pub(crate) mod primary;
 mod settings;
 mod survey;
-mod take_over;
+pub(crate) mod take_over;
 #[cfg(test)]
 mod tests;
+mod unwritten;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 /// The interval while a topic is sealed or may have to be stopped, and after a transient error.
@@ -51,6 +57,8 @@ struct Comparison<'a> {
     memory: Memory,
     assignments: Assignments,
     creations: Vec<NewTopic>,
+    /// Read when the first new copy needs it.
+    census: Option<Result<Census, ClientError>>,
     /// Whether the target accepts [`mirror::OVERRIDES`].
     is_upgraded: bool,
     problems: Vec<MirrorProblem>,
@@ -132,7 +140,8 @@ pub(crate) async fn outdated_settings(
         let names = Vec::from_iter(topics.iter().map(|topic| &*topic.name));
         for Pair { name, source, copy } in survey::pairs(mirror, &names).await? {
             if let Some((source, copy)) = source?.zip(copy?) {
-                let desired = Desired::new(&source, Some(&copy), &mirror.config.topic_configs);
+                let (desired, _) =
+                    planner(mirror).settings(&source, &copy, Role::of(&source, &copy));
                 if !desired.changes(&copy).is_empty() {
                     let cause = format!("topic '{name}' has other settings than its source");
                     problems.push(problem(Some(&name), cause, remedy));
@@ -141,6 +150,55 @@ pub(crate) async fn outdated_settings(
         }
     }
     Ok(problems)
+}
+
+/// The standby's settings, and those of `topic.config.*`, that a primary's topic does not get.
+pub(crate) fn withheld_settings(mirror: &Mirror, source: &Side, copy: &Side) -> Vec<String> {
+    primary::desired(source, copy, &mirror.config.topic_configs).ignored
+}
+
+/// Whether the target accepts [`mirror::OVERRIDES`].
+async fn is_upgraded(mirror: &Mirror) -> Result<bool, ClientError> {
+    let features = mirror.target.endpoint.admin().features().await?;
+    Ok(features.iter().any(|one| one.name == mirror::FEATURE && one.level >= 2))
+}
+
+/// Makes the target's topic a copy of the source's, without comparing their records. `more` joins that change.
+pub(crate) async fn follow(
+    mirror: &Mirror,
+    name: &str,
+    (source, copy): (&Side, &Side),
+    role: Role,
+    complete_ms: i64,
+    more: Vec<ConfigChange>,
+) -> Result<(), ClientError> {
+    use ConfigChange::{Append, Set, Subtract, Unset};
+    let key = |change: &ConfigChange| match change {
+        Set(key, _) | Unset(key) | Append(key, _) | Subtract(key, _) => key.clone(),
+    };
+    let (planner, admin) = (planner(mirror), mirror.target.endpoint.admin());
+    let (desired, mark) = planner.settings(source, copy, role);
+    // The settings by which the copy removes records arrive with the mark. The copier changes the others.
+    let mut changes = desired.changes(copy);
+    changes.retain(|change| match role {
+        Role::Primary => key(change) != plan::DELETE_RETENTION,
+        Role::Standby => mirror.config.topic_configs.contains_key(&key(change)),
+    });
+    changes.extend(planner.marks(source, complete_ms).map(|(key, value)| Set(key, value)));
+    if is_upgraded(mirror).await? {
+        changes.push(Set(mirror::OVERRIDES.to_owned(), mark));
+    }
+    for key in [mirror::COMPACTED, mirror::ERROR, PROMOTED_END, REGISTRY_OWNER] {
+        changes.extend(copy.own.contains_key(key).then(|| Unset(key.to_owned())));
+    }
+    changes.retain(|change| more.iter().all(|other| key(other) != key(change)));
+    changes.extend(more);
+    if MirrorState::of(&copy.own) == Some(MirrorState::Promoted)
+        && MirrorSource::of(&copy.own) == Some(planner.source_of(source))
+    {
+        admin.alter_topic_configs(name, &[Unset(mirror::STATE.to_owned())]).await?;
+    }
+    admin.alter_topic_configs(name, &changes).await
 }
 
 impl<'a> Comparison<'a> {
@@ -152,6 +210,7 @@ impl<'a> Comparison<'a> {
             memory: Memory::default(),
             assignments: no_assignments(),
             creations: Vec::new(),
+            census: None,
             is_upgraded: false,
             problems: Vec::new(),
             ignored_settings: Vec::new(),
@@ -187,7 +246,7 @@ impl<'a> Comparison<'a> {
                 }
                 // A source with ACLs denies access to any name that it does not list, even if it has no such topic.
                 if listed.contains(&*pair.name) || planner(mirror).has_copy(&pair) {
-                    self.apply(&pair).await;
+                    Box::pin(self.apply(&pair)).await;
                 }
             }
             self.create().await?;
@@ -210,17 +269,17 @@ impl<'a> Comparison<'a> {
         let mut features = self.mirror.target.endpoint.admin().features().await?;
         features.retain(|one| one.name == mirror::FEATURE && one.max_level >= 2);
         self.is_upgraded = features.iter().any(|one| one.level >= 2);
-        let mark =
-            settings::mark_overrides(&Side::default(), &self.mirror.config.topic_configs, false);
-        let cause = match mark {
-            _ if features.is_empty() => {
-                "a node of the target is so old that it can remove what the source keeps"
-            }
-            Some(_) if !self.is_upgraded => {
-                "the retention or policy in topic.config.* needs odeon.mirror.version=2"
-            }
-            _ => return Ok(()),
-        };
+        let overrides = &self.mirror.config.topic_configs;
+        let cause =
+            match mirror::CLEANUP_SETTINGS.into_iter().find(|key| overrides.contains_key(*key)) {
+                _ if features.is_empty() => {
+                    "a node of the target is so old that it can remove what the source keeps"
+                }
+                Some(_) if !self.is_upgraded => {
+                    "the retention or policy in topic.config.* needs odeon.mirror.version=2"
+                }
+                _ => return Ok(()),
+            };
         let remedy = "upgrade all nodes of the target, and then run `odeon cluster upgrade`";
         self.problems.push(problem(None, cause, remedy));
         Ok(())
@@ -237,25 +296,32 @@ impl<'a> Comparison<'a> {
         match planner(self.mirror).step(pair) {
             Step::Nothing => {}
             Step::Create { source } => {
-                let mut settings =
-                    Desired::new(source, None, &self.mirror.config.topic_configs).settings;
-                settings.extend(planner(self.mirror).marks(source, self.mirror.clock().now_ms()));
-                self.creations.push(NewTopic {
-                    partitions: Some(source.partition_count),
-                    replication_factor: self
-                        .mirror
-                        .config
-                        .replication_factor
-                        .or(source.replication_factor),
-                    configs: settings.into_iter().collect(),
-                    ..NewTopic::named(name)
-                });
+                let mirror = self.mirror;
+                match self.census().await.map(|census| census.new_copy(mirror, name, source)) {
+                    Ok(topic) => self.creations.push(topic),
+                    Err(error) => self.fail(name, "create the copy", &error),
+                }
+            }
+            Step::Claim { source, copy } => {
+                if let Err(error) = Box::pin(self.claim(name, source, copy)).await {
+                    self.fail(name, "check the target's topic of this name", &error);
+                }
+            }
+            Step::Settle { source, copy } => {
+                match Box::pin(self.settle(name, source, copy)).await {
+                    Ok(()) => self.repeat_within(MIN_INTERVAL),
+                    Err(error) => {
+                        self.repeat_within(SHORT_INTERVAL);
+                        self.fail(name, "make the target's empty topic the copy", &error);
+                    }
+                }
             }
             Step::TakeOver { source, copy } => match self.take_over(name, source, copy).await {
                 Ok(()) => self.repeat_within(MIN_INTERVAL),
                 Err(MirrorError::Client(error)) => self.fail(name, "take the topic over", &error),
                 Err(MirrorError::Rejected(cause)) => {
-                    self.problems.push(plan::name_taken(name, &cause, None))
+                    let remedy = plan::failback_remedy(source, copy);
+                    self.problems.push(plan::name_taken(name, &cause, remedy))
                 }
             },
             Step::Copy { source, copy } => self.update(name, source, copy).await,
@@ -273,6 +339,40 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    async fn census(&mut self) -> Result<&Census, ClientError> {
+        let census = match self.census.take() {
+            Some(census) => census,
+            None => Box::pin(Census::read(self.mirror)).await,
+        };
+        self.census.insert(census).as_ref().map_err(ClientError::clone)
+    }
+
+    async fn claim(&mut self, name: &str, source: &Side, copy: &Side) -> Result<(), ClientError> {
+        if unwritten::is_empty(self.mirror, name, copy).await?
+            && !self.census().await?.is_finished()
+        {
+            unwritten::fence(self.mirror, name, source).await?;
+            self.repeat_within(MIN_INTERVAL);
+        } else {
+            self.problems.push(plan::name_taken(name, "it has another origin", None));
+        }
+        Ok(())
+    }
+
+    async fn settle(
+        &mut self,
+        name: &str,
+        source: Option<&Side>,
+        copy: &Side,
+    ) -> Result<(), ClientError> {
+        let mirror = self.mirror;
+        let census = self.census().await?;
+        let planned = source.map(|source| census.new_copy(mirror, name, source));
+        let replacement = unwritten::settle(mirror, name, copy, planned, census.nodes).await?;
+        self.creations.extend(replacement);
+        Ok(())
+    }
+
     async fn create(&mut self) -> Result<(), ClientError> {
         let topics = std::mem::take(&mut self.creations);
         let target = &self.mirror.target.endpoint;
@@ -288,17 +388,8 @@ impl<'a> Comparison<'a> {
 
     async fn take_over(&self, name: &str, source: &Side, copy: &Side) -> Result<(), MirrorError> {
         let complete_ms = Box::pin(take_over::check(self.mirror, name, source, copy)).await?;
-        let marks = planner(self.mirror).marks(source, complete_ms);
-        let mut changes = marks.map(|(key, value)| ConfigChange::Set(key, value)).to_vec();
-        let mark = settings::mark_overrides(copy, &BTreeMap::new(), !source.is_compacted());
-        changes.extend(mark.filter(|_| self.is_upgraded));
-        let obsolete = [mirror::COMPACTED, mirror::ERROR, PROMOTED_END, REGISTRY_OWNER].into_iter();
-        changes.extend(
-            obsolete
-                .filter(|key| copy.own.contains_key(*key))
-                .map(|key| ConfigChange::Unset(key.to_owned())),
-        );
-        self.mirror.target.endpoint.admin().alter_topic_configs(name, &changes).await?;
+        let role = Role::of(source, copy);
+        follow(self.mirror, name, (source, copy), role, complete_ms, Vec::new()).await?;
         tracing::info!(topic = name, "the mirror took over a topic of the target");
         Ok(())
     }
@@ -306,7 +397,8 @@ impl<'a> Comparison<'a> {
     async fn update(&mut self, name: &str, source: &Side, copy: &Side) {
         let admin = self.mirror.target.endpoint.admin();
         let assignment = planner(self.mirror).assignment(name, source, copy);
-        let desired = Desired::new(source, Some(copy), &self.mirror.config.topic_configs);
+        let role = Role::of(source, copy);
+        let (desired, mark) = planner(self.mirror).settings(source, copy, role);
         let complete_ms = self.progress.complete_ms(name);
         let now_ms = self.mirror.clock().now_ms();
         let mut changes = desired.changes(copy);
@@ -315,8 +407,9 @@ impl<'a> Comparison<'a> {
             matches!(change, ConfigChange::Set(key, _) if overrides.contains_key(key))
                 || !plan::is_deferred(change, &assignment, complete_ms, now_ms)
         });
-        let mark = settings::mark_overrides(copy, overrides, false);
-        changes.extend(mark.filter(|_| self.is_upgraded));
+        if self.is_upgraded && copy.own.get(mirror::OVERRIDES) != Some(&mark) {
+            changes.push(ConfigChange::Set(mirror::OVERRIDES.to_owned(), mark));
+        }
         // These are separate requests, so that a rejected setting does not let the time of completeness age.
         let refresh = plan::refresh(&assignment, complete_ms);
         for changes in [changes, Vec::from_iter(refresh)] {
@@ -336,7 +429,8 @@ impl<'a> Comparison<'a> {
                 Ok(()) => self.repeat_within(MIN_INTERVAL),
             }
         }
-        if !desired.ignored.is_empty() {
+        // `status` and `promote` name what a primary does not get.
+        if role == Role::Standby && !desired.ignored.is_empty() {
             let remedy = "check that the topic's applications do not depend on these settings";
             self.ignored_settings.push(problem(Some(name), desired.ignored.join(", "), remedy));
         }
@@ -369,7 +463,8 @@ impl<'a> Comparison<'a> {
             && self.earlier.promoted.as_ref().is_none_or(|all| all.contains(name))
         {
             self.memory.promoted.get_or_insert_default().insert(name.to_owned());
-            let remedy = "stop the copier, or delete the topic's setting odeon.mirror.state to make it a copy again";
+            let remedy = "stop the copier, or make it a copy again: run `odeon mirror failback`, or delete the \
+                          topic's setting odeon.mirror.state";
             self.problems.push(problem(
                 Some(name),
                 "the topic was promoted from this source",

@@ -25,6 +25,7 @@ use super::session::Session;
 use super::{directories, handover, log_reports, suspension, transfer};
 use crate::controller::{ControllerHandle, Refusal};
 use crate::coordinators::Coordinators;
+use crate::failback_wait::FailbackWait;
 use crate::impaired_disks;
 use crate::impaired_disks::probes::DiskReport;
 use crate::partition::replication::fetcher::{self, Fetchers};
@@ -93,6 +94,8 @@ pub struct BrokerArguments {
     pub endpoints: Vec<Endpoint>,
     /// The node's settings.
     pub config: Arc<BrokerConfig>,
+    /// Whether the node waits for a failback. This actor ends the wait.
+    pub failback: FailbackWait,
     /// The node's static settings as text.
     pub properties: Arc<ConfigMap>,
     /// The committed metadata.
@@ -274,6 +277,11 @@ impl BrokerState {
         let again = std::mem::take(&mut self.retries).into_iter();
         let again = again.filter_map(|action| renewed(action, &image)).collect();
         let desired = DesiredState::new(&image, &self.arguments);
+        if self.arguments.failback.end_at_promotion(&self.acted_on.get(), &image) {
+            for topic in image.topics() {
+                self.configure(&desired, &topic.name, topic.id);
+            }
+        }
         let mut retries = self.act_on_all(&desired, again).await;
         let acted_on = self.acted_on.get();
         let new = actions(self.arguments.node_id, &acted_on, &image);
@@ -462,9 +470,10 @@ impl<'a> DesiredState<'a> {
     fn config(&self, topic: &str, topic_id: TopicId) -> Arc<TopicConfig> {
         let (node, statics) = (self.arguments.node_id, &self.arguments.properties);
         let mut configs = locks::lock(&self.configs);
-        let config = configs
-            .entry(topic_id)
-            .or_insert_with(|| Arc::new(topic_config(self.image, node, statics, topic)));
+        let config = configs.entry(topic_id).or_insert_with(|| {
+            let config = topic_config(self.image, node, statics, topic);
+            Arc::new(self.arguments.failback.restrict(self.image, topic, config))
+        });
         config.clone()
     }
 }

@@ -10,6 +10,7 @@ use odeon_model::{NodeId, Uuid};
 use odeon_quorum::Quorum;
 
 use crate::controller::ControllerHandle;
+use crate::failback_wait::FailbackWait;
 use crate::group::GroupRouter;
 use crate::partition::RoutingTable;
 use crate::settings;
@@ -29,6 +30,7 @@ pub struct TieringContext {
     pub(crate) groups: Arc<GroupRouter>,
     pub(crate) quorum: Quorum,
     pub(crate) stalls: Stalls,
+    pub(crate) failback: FailbackWait,
 }
 
 /// Omits the properties, which include passwords.
@@ -52,6 +54,8 @@ impl TieringContext {
     }
 
     pub(super) fn topic_config(&self, topic: &str) -> TopicConfig {
-        settings::topic_config(&self.image.get(), self.node_id, &self.properties, topic)
+        let image = self.image.get();
+        let config = settings::topic_config(&image, self.node_id, &self.properties, topic);
+        self.failback.restrict(&image, topic, config)
     }
 }

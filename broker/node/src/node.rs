@@ -202,7 +202,8 @@ impl Node {
             http::warn_of_closed_console(&options.config, console.address());
         }
         let registry = registry::prepare(&options, &connect.registry).await?;
-        let connect = connect::prepare(&options, connect).await?;
+        let awaits_failback = connect.awaits_failback;
+        let connect = (connect::prepare(&options, connect).await?, awaits_failback);
         let mut seams = Seams::real();
         if let Some(capacity_bytes) = options.memory_bytes {
             seams.disk = Arc::new(MemoryDisk::new(seams.clock.clone(), capacity_bytes));

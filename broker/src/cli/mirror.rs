@@ -9,10 +9,12 @@ use super::topic::parse_pair;
 use super::units::parse_duration;
 use super::{ClusterArgs, Failure, interruptible, interruptible_with};
 
+mod failback;
 mod hand_over;
 mod run;
 mod settings;
 mod status;
+mod waiting;
 
 const RUN_HELP: &str = "\
 The copier keeps no files, so it can be restarted anywhere, and a second one is a standby.
@@ -42,6 +44,18 @@ It never contacts the source. Records that were not copied yet are lost, and ope
 aborted. If the source still works, use `odeon mirror promote`. After an interruption, run the
 command again.";
 
+const FAILBACK_HELP: &str = "\
+Start the primary's nodes with --await-failback first. When the command prints `move:`, restart the
+applications with the primary's address. Records that only the primary has are saved in a topic of
+their own. After an interruption, run the command again.
+
+The properties are those of `odeon mirror run`: source.* is the primary, and target.* or else the
+profile is the standby.
+
+Examples:
+  odeon mirror failback --from standby:9092 -b primary:9092
+  odeon mirror failback mirror.properties --execute --accept diverged:orders";
+
 const INTERRUPTED: &str =
     "Topics and groups may be left sealed, where no client can write. Run the command again.";
 
@@ -55,10 +69,12 @@ pub(super) enum MirrorCommand {
     Promote(PromoteArgs),
     /// Let applications write to the copies after the source is lost.
     Failover(FailoverArgs),
+    /// Return to the primary after a failover, and make the standby follow it again.
+    Failback(FailbackArgs),
 }
 
 /// The two clusters, and what is mirrored between them.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 struct MirrorArgs {
     /// A properties file with source.* and target.* client settings, and the selection of topics and groups.
     #[arg(value_name = "FILE")]
@@ -106,8 +122,8 @@ pub(super) struct StatusArgs {
 
 #[derive(Debug, Args)]
 struct AcceptArgs {
-    /// Accept a problem by the name that is printed with it, or all of a kind: acls, group, hidden, quotas, removed,
-    /// replicas, settings, topic or unmatched. Can be repeated.
+    /// Accept a problem by the name that is printed with it, or all of a kind: access, acls, deny, diverged, grant,
+    /// group, hidden, live, quotas, removed, replicas, schemas, settings, topic or unmatched. Can be repeated.
     #[arg(long, value_name = "KIND[:NAME]", value_parser = odeon_mirror::status::parse_accepted)]
     accept: Vec<String>,
 }
@@ -158,10 +174,36 @@ pub(super) struct FailoverArgs {
     json: bool,
 }
 
+#[derive(Debug, Args)]
+#[command(after_help = FAILBACK_HELP)]
+#[command(mut_arg("from", |arg| arg.help("Brokers of the standby. --bootstrap names the primary")))]
+pub(super) struct FailbackArgs {
+    #[command(flatten)]
+    mirror: MirrorArgs,
+    #[command(flatten)]
+    accepted: AcceptArgs,
+    /// Fail back. Without this option, the command only prints what it would do, and what prevents it.
+    #[arg(long)]
+    execute: bool,
+    /// Wait this long for the applications to leave the standby, such as `10m` [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    wait: Option<Duration>,
+    /// Copy nothing back, and only make the standby follow: after a rehearsal, or a way back with `--take-over`.
+    #[arg(long, conflicts_with = "wait")]
+    keep_primary: bool,
+    /// Afterwards, copy from the primary to the standby, as `odeon mirror run` does.
+    #[arg(long, requires = "execute")]
+    follow: bool,
+    /// Print the progress and the result as lines of JSON.
+    #[arg(long)]
+    json: bool,
+}
+
 pub(super) async fn run(command: MirrorCommand) -> Result<(), Failure> {
     let hint = |execute| if execute { INTERRUPTED } else { "" };
     match command {
         MirrorCommand::Run(args) => Box::pin(run::run(args)).await,
+        MirrorCommand::Failback(args) => Box::pin(failback::run(args)).await,
         MirrorCommand::Status(args) => interruptible(status::show(args)).await,
         MirrorCommand::Promote(args) => {
             interruptible_with(hint(args.execute), hand_over::promote(args)).await

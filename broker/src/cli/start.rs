@@ -96,8 +96,8 @@ pub(super) struct StartArgs {
     /// --listen has port 0].
     #[arg(long, value_name = "HOST:PORT|off")]
     console: Option<String>,
-    /// The address of Connect's REST API, or `off` [default: 127.0.0.1, at the first free port from 8083; off with
-    /// --ephemeral].
+    /// The address of Connect's REST API, or `off`. Connectors also run without it, unless you set
+    /// odeon.connect.enable=false [default: 127.0.0.1, at the first free port from 8083; off with --ephemeral].
     #[arg(long, value_name = "HOST:PORT|off")]
     connect: Option<String>,
     /// The address of the schema registry, or `off` [default: 127.0.0.1:8081, or a free port if that is in use; off
@@ -123,6 +123,10 @@ pub(super) struct StartArgs {
     /// KAFKA_* environment variables set the listeners. The variables and data volumes of Kafka's images apply.
     #[arg(long, conflicts_with_all = ["config", "listen", "cluster", "ephemeral"])]
     container: bool,
+    /// Start a former primary after a failover: keep its connectors, retention and compaction idle until `odeon mirror
+    /// failback` has taken over its topics. They resume without a restart. Give it to every node, for this start only.
+    #[arg(long, env = "ODEON_AWAIT_FAILBACK", value_parser = clap::builder::FalseyValueParser::new())]
+    await_failback: bool,
     /// Log every request.
     #[arg(long)]
     request_log: bool,
@@ -155,6 +159,7 @@ pub(super) fn node_config(
         add_scram: Vec::new(),
         ephemeral: false,
         container: false,
+        await_failback: false,
         request_log: false,
         json: false,
         is_offline: true,
@@ -192,7 +197,7 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         None => default_rest(settings.ports.registry),
     };
     let rest = super::connect::rest(args.connect.as_deref(), default_rest(settings.ports.connect))?;
-    let connect = ConnectOptions { plugins, rest, registry };
+    let connect = ConnectOptions { plugins, rest, registry, awaits_failback: args.await_failback };
     let metadata_dir = settings.config.metadata_log_dir.clone();
     let log_dirs = settings.config.log_dirs.clone();
     let options = NodeOptions {

@@ -61,6 +61,9 @@ impl ClientConfig {
                 ));
             }
         };
+        if uses_sasl {
+            reject_iam(properties)?;
+        }
         let mut config = Self::new(Vec::new());
         let mut ignored = Vec::new();
         for (key, value) in properties {
@@ -106,6 +109,27 @@ pub(crate) fn get<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> 
 
 pub(crate) fn invalid(key: &str, problem: &str) -> ClientError {
     ClientError::InvalidConfig(format!("{key}: {problem}"))
+}
+
+/// Recognizes the mechanism, the login module and the callback handlers of Amazon MSK's IAM authentication.
+fn reject_iam(properties: &Properties) -> Result<(), ClientError> {
+    let is_iam = |key: &&str| {
+        get(properties, key).is_some_and(|value| {
+            value.eq_ignore_ascii_case("AWS_MSK_IAM")
+                || value.starts_with("software.amazon.msk.auth.iam.")
+        })
+    };
+    let keys = [
+        "sasl.mechanism",
+        "sasl.mechanisms",
+        JAAS,
+        LOGIN_HANDLER,
+        "sasl.client.callback.handler.class",
+    ];
+    let problem = "Odeon does not implement Amazon MSK's IAM authentication (AWS_MSK_IAM). Enable SASL/SCRAM or mutual \
+                   TLS on the cluster beside IAM, and use sasl.mechanism=SCRAM-SHA-512 or a client certificate. MSK \
+                   Serverless has only IAM: copy from it with Kafka's MirrorMaker 2";
+    keys.into_iter().find(is_iam).map_or(Ok(()), |key| Err(invalid(key, problem)))
 }
 
 fn sasl(properties: &Properties) -> Result<Sasl, ClientError> {
@@ -188,6 +212,13 @@ mod tests {
             ("security.protocol=TLS", "security.protocol"),
             ("sasl.mechanism=", "GSSAPI"),
             ("sasl.mechanism=OAUTHBEARER", token_endpoint::URL),
+            ("sasl.mechanism=AWS_MSK_IAM", "SASL/SCRAM"),
+            (
+                "sasl.jaas.config=software.amazon.msk.auth.iam.IAMLoginModule required;",
+                "SASL/SCRAM",
+            ),
+            ("sasl.client.callback.handler.class=software.amazon.msk.auth.iam.A", "SASL/SCRAM"),
+            ("sasl.login.callback.handler.class=software.amazon.msk.auth.iam.A", "SASL/SCRAM"),
             ("sasl.username=", JAAS),
             ("sasl.jaas.config=a.B required password=hunter2;", "a.B"),
             ("sasl.jaas.config=a.B required password=\"hunter2", JAAS),

@@ -54,6 +54,8 @@ pub struct Counts {
     pub take_overs: u64,
     pub outages: u64,
     pub damaged_manifests: u64,
+    /// Records that a failback has saved.
+    pub saved: u64,
 }
 
 impl AddAssign for Counts {
@@ -90,6 +92,7 @@ impl AddAssign for Counts {
         self.take_overs += other.take_overs;
         self.outages += other.outages;
         self.damaged_manifests += other.damaged_manifests;
+        self.saved += other.saved;
     }
 }
 
@@ -112,6 +115,19 @@ impl Counts {
             Suite::Standby => {
                 return [self.faults, self.outages, self.copies, self.commits, self.compactions]
                     .contains(&0);
+            }
+            Suite::Failback => {
+                let second_rounds = self.failovers - self.runs;
+                let kept_copiers = self.failovers - self.worker_faults;
+                return [
+                    second_rounds,
+                    kept_copiers,
+                    self.restarts,
+                    self.gave_up,
+                    self.saved,
+                    self.compactions,
+                ]
+                .contains(&0);
             }
             Suite::Mirror => {
                 return [self.restarts, self.worker_faults, self.gave_up, self.copies].contains(&0);

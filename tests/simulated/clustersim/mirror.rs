@@ -5,6 +5,7 @@
 //! | `load` | the applications |
 //! | `checks` | the committed batches of both clusters, and the rules that they must follow |
 //! | `standby` | a suite of its own, with retention, compaction and an operator at the source |
+//! | `failback` | a suite of its own, for the way back from a standby |
 //!
 //! A run reports its first panic.
 
@@ -29,6 +30,7 @@ use crate::client_machine::Mode;
 use crate::mirrorsim::{HandOver, Pair, Process, RECOVERY, builder};
 
 mod checks;
+pub mod failback;
 mod load;
 pub mod standby;
 

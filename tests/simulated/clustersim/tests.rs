@@ -19,6 +19,7 @@ fn seeds(suite: Suite) -> std::ops::Range<u64> {
     let from = number("ODEON_SIM_FROM", 0);
     let count = match suite {
         Suite::Copies | Suite::Mirror | Suite::Standby => 3,
+        Suite::Failback => 1,
         Suite::Swarm => 6,
     };
     from..from + number("ODEON_SIM_SEEDS", count)
@@ -76,7 +77,7 @@ fn check_counts(outcomes: &BTreeMap<u64, Outcome>, suite: Suite) {
         let counts = &outcome.counts;
         let is_enough = match suite {
             Suite::Swarm | Suite::Copies => counts.acknowledged >= 5 && counts.read > 0,
-            Suite::Standby => counts.acknowledged > 0 && counts.read > 0,
+            Suite::Standby | Suite::Failback => counts.acknowledged > 0 && counts.read > 0,
             Suite::Mirror => counts.commits > 0 && counts.read > 0 && counts.faults > 0,
         };
         assert!(is_enough, "too little happened in seed {seed}: {counts:?}");
@@ -113,6 +114,11 @@ fn suite_mirror_hands_over_exact_copies() {
 #[test]
 fn suite_standby_has_what_its_source_retains() {
     check_all(Suite::Standby);
+}
+
+#[test]
+fn suite_failback_keeps_every_record_although_it_is_killed_at_every_step() {
+    check_all(Suite::Failback);
 }
 
 fn check_all(suite: Suite) {

@@ -9,6 +9,7 @@ use odeon_model::{TopicPartition, parse_properties};
 use super::*;
 use crate::client_machine::observer;
 
+mod positions;
 mod remedies;
 
 /// Two clusters that apply ACLs. The source has `orders` and `audit`, in which `billing` has read one record of two.

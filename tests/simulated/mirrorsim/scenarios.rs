@@ -218,7 +218,7 @@ fn the_copy_of_a_deleted_queue_prevents_the_promotion_until_it_is_deleted_too() 
         let mut first = worker(&pair.source).await;
         work(&mut first, 1, |_| Outcome::Accept).await;
         first.close().await.unwrap();
-        let _copier = copy_first_order(&pair, &[]).await;
+        drop(copy_first_order(&pair, &[]).await);
         let (source, target) = (client(&pair.source).await, client(&pair.target).await);
         source.admin().delete_group("workers").await.unwrap();
         let mirror = Mirror::new(source, target.clone(), MirrorConfig::default()).await;

@@ -2,12 +2,14 @@
 // A developer's tool: it works on real files, processes and clocks.
 #![allow(clippy::disallowed_methods)]
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
 mod actors;
 mod bench;
+mod host;
 mod large_state;
 mod twin;
 mod wordcount;
@@ -30,6 +32,8 @@ enum Command {
     BenchApplication(bench::Application),
     /// Measure durable actors or a typed consumer
     Actors(actors::Arguments),
+    /// Host the durable actors of the failover drill until SIGTERM
+    Host { properties: PathBuf, state_dir: PathBuf },
     /// One process of the word count with kills
     Wordcount(wordcount::Arguments),
     /// One process of the test with large state
@@ -42,6 +46,7 @@ fn main() -> ExitCode {
         Command::Bench(arguments) => bench::run(&arguments),
         Command::BenchApplication(arguments) => bench::run_application(&arguments),
         Command::Actors(arguments) => actors::run(&arguments),
+        Command::Host { properties, state_dir } => host::run(properties, state_dir),
         Command::Wordcount(arguments) => wordcount::run(&arguments),
         Command::LargeState(arguments) => large_state::run(&arguments),
     };

@@ -1,15 +1,15 @@
-//! `cargo xtask mirror`: `odeon mirror` with Apache Kafka as the source. The scenarios are in `tests/mirror`.
+//! `cargo xtask mirror`: `odeon mirror` with Kafka or Odeon as the source. The scenarios are in `tests/mirror`.
 
 use std::process::Command;
 
 use crate::compat::{self, broker::kafka_jars};
 use crate::connectors::install::{self, Server};
 use crate::sh::{self, Result};
-use crate::{procedures, released, remote_reads};
+use crate::{procedures, released, remote_reads, streams};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Set ODEON_BINARY or ODEON_RELEASED_BINARY to use a binary that is already built."
+    after_help = "Set ODEON_BINARY, ODEON_RELEASED_BINARY or ODEON_STREAMS_BINARY to use a built binary."
 )]
 pub(crate) struct Arguments {
     /// The scenarios to run, as tests/mirror/run.py lists them [default: all but `cost`]
@@ -41,6 +41,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     if is_selected("old-node") {
         runner.env("ODEON_RELEASED_BINARY", released::binary(released::LAST_WITHOUT_MIRROR)?);
+    }
+    if is_selected("old-mirror") {
+        runner.env("ODEON_OLD_MIRROR_BINARY", released::binary(released::FIRST_WITH_MIRROR)?);
+    }
+    if is_selected("drill") {
+        runner.env("ODEON_STREAMS_BINARY", std::path::absolute(streams::streams("dev")?)?);
     }
     sh::run(runner.args(&arguments.scenarios))
 }

@@ -14,7 +14,8 @@ pub(crate) const COMMITS: [&str; 5] =
     ["df8bc90", FIRST_WITH_CONNECT, LAST_WITHOUT_MIRROR, "c33607ad", LAST];
 pub(crate) const FIRST_WITH_CONNECT: &str = "2be55e4";
 pub(crate) const LAST_WITHOUT_MIRROR: &str = "205f46aa";
-pub(crate) const LAST: &str = "d7520ae2";
+pub(crate) const FIRST_WITH_MIRROR: &str = "d7520ae2";
+pub(crate) const LAST: &str = FIRST_WITH_MIRROR;
 
 /// The crates that the released examples import.
 const IMPORTS: [&str; 14] = [

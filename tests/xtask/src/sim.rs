@@ -5,7 +5,8 @@ use std::process::Command;
 use crate::cargo;
 use crate::sh::{self, Result};
 
-const SUITES: [&str; 6] = ["swarm", "copies", "mirror", "standby", "connect", "registry"];
+const SUITES: [&str; 7] =
+    ["swarm", "copies", "mirror", "standby", "failback", "connect", "registry"];
 
 /// What to simulate.
 #[derive(Debug, Clone, clap::Args)]

@@ -61,7 +61,7 @@ pub(crate) struct Bench {
 }
 
 /// The binary `streams`: built with a profile, unless `ODEON_STREAMS_BINARY` names one.
-fn streams(profile: &str) -> Result<PathBuf> {
+pub(crate) fn streams(profile: &str) -> Result<PathBuf> {
     if let Some(given) = std::env::var_os("ODEON_STREAMS_BINARY") {
         return Ok(sh::root().join(given));
     }

@@ -183,7 +183,8 @@ const LAYERS: &[(&[&str], &str)] = &[
         "refusal schemas_topic internal_topics settings limits balancer_mode balancer_moves restrictions \
          impaired_disks goals quota pattern client_metrics shell \
          controller producer_ids test_logs partition storage cleaner mover coordinators group transaction routers \
-         tiering share_partition quorum_guard peer_links broker node lag recovered_offsets placement balancer",
+         failback_wait tiering share_partition quorum_guard peer_links broker node lag recovered_offsets placement \
+         balancer",
     ),
     (&["actors/log/src/"], "config lease error format file_io partition directories tools"),
     (

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use odeon_client::state_reader::StateReader;
-use odeon_client::{Client, ClientConfig};
+use odeon_client::{Client, ClientConfig, ErrorCode};
+use odeon_model::mirror::MirrorState;
 use ractor::ActorRef;
 
 use super::membership::Message;
@@ -17,7 +18,7 @@ use crate::topics;
 /// Short, so that a frozen leader of the control topic delays a failover only briefly.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const JOIN_BACKOFF: Duration = Duration::from_millis(250);
-/// How often a worker checks whether its control topic has been promoted.
+/// How often a worker checks whether its control topic has been promoted, or has become a copy.
 const PROMOTION_INTERVAL: Duration = Duration::from_secs(1);
 /// A reader that was paused for this long starts over, because compaction may have removed tombstones that it missed.
 const MAX_READ_GAP: Duration = Duration::from_secs(3_600);
@@ -31,18 +32,51 @@ pub(super) async fn run(shared: &Shared, membership: &ActorRef<Message>) -> Stri
         () = shared.host.should_join(&shared.config.control_topic()) => {}
     }
     let (log, reader) = join(shared).await;
+    shared.forget_positions().await;
     let log = Arc::new(log);
     shared.connection.send_replace(Connection::Open(Arc::clone(&log)));
     let exits = shared.host.exited_workers().for_each(|id| {
         drop(membership.cast(Message::Exited(id)));
         async {}
     });
+    let fence = Box::pin(stop_when_fenced(shared, membership));
     let background =
-        async { tokio::join!(send_heartbeats(shared, &log), exits, monitor::run(shared)) };
+        async { tokio::join!(send_heartbeats(shared, &log), exits, monitor::run(shared), fence) };
     tokio::select! {
         biased;
         reason = read(shared, &log, reader, membership) => reason,
         _ = background => unreachable!("heartbeats never end"),
+    }
+}
+
+/// Stops `Membership`, and with it the tasks, when the control topic becomes a mirror's copy. After its restart, it
+/// waits for the promotion.
+async fn stop_when_fenced(shared: &Shared, membership: &ActorRef<Message>) {
+    let topic = shared.config.control_topic();
+    loop {
+        shared.clock.sleep(PROMOTION_INTERVAL).await;
+        // The reader of the topic reports a cluster that does not respond.
+        let Ok(client) = shared.admin().await else { continue };
+        let found = client.admin().mirror_settings(&[topic.as_str()]).await;
+        match found.into_iter().flatten().next() {
+            Some((_, Ok(settings)))
+                if MirrorState::of(&settings).is_some_and(MirrorState::is_read_only) =>
+            {
+                tracing::info!(
+                    topic,
+                    "Connect worker stops its tasks, because its control topic has become a mirror's copy"
+                );
+                return membership.stop(None);
+            }
+            Some((_, Err(error))) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                tracing::warn!(
+                    topic,
+                    "Connect worker lacks DescribeConfigs on its control topic, so a failback cannot stop its tasks"
+                );
+                return;
+            }
+            _ => {}
+        }
     }
 }
 
@@ -52,6 +86,9 @@ async fn join(shared: &Shared) -> (ControlLog, StateReader) {
     let mut stall = shared.stalls.track(&CONTROL);
     loop {
         let attempt = async {
+            if shared.host.awaits_failback() {
+                return Err(topics::before_failback(&topic));
+            }
             let admin = shared.admin().await?;
             let replicas = shared.config.keys.config_storage_replication_factor;
             topics::ensure_compacted(admin, shared.new_topic(admin, &topic, 1, replicas)).await?;
@@ -68,6 +105,7 @@ async fn join(shared: &Shared) -> (ControlLog, StateReader) {
                 if std::mem::replace(&mut last_error, error.to_string()) != last_error {
                     tracing::info!(
                         topic,
+                        reason = last_error,
                         "Connect worker is idle until its mirrored control topic is promoted"
                     );
                 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use odeon_client::AclOperation::{All, Alter, Delete};
+use odeon_client::AclOperation::{All, Alter, Create, Delete, Describe, Write};
 use odeon_client::AclPermission::{Allow, Deny};
 use odeon_client::AclResourceType::{Cluster, Group, Topic};
 use odeon_client::{Acl, AclPatternType, AclResourceType, Identity};
@@ -12,11 +12,12 @@ use odeon_model::acl::{EVERY_PRINCIPAL, WILDCARD};
 use serde_json::json;
 
 use super::Kind;
+use super::moved::Moved;
 use crate::comparison::Findings;
 use crate::status::{MirroredGroup, Missing};
 use crate::{Mirror, MirrorConfig, MirroredTopic, problem};
 
-/// Why a change of an ACL is not copied, and the remedy.
+/// Why a change of a rule is not copied, and the remedy.
 type Reason = (&'static str, &'static str);
 
 const LOCKS_OUT: Reason = (
@@ -24,8 +25,16 @@ const LOCKS_OUT: Reason = (
     "add them to the target's super.users, or make the change there yourself",
 );
 const PROMOTED: Reason = (
-    "it also applies to a promoted topic or group",
+    "it applies to a promoted topic or group, or to an application that may use one",
     "make the change at the target yourself if it is meant for both clusters",
+);
+const REVOKED: Reason = (
+    "the target had this rule, and has revoked or lost it",
+    "if it is revoked, remove it at the source too; otherwise add it at the target",
+);
+const RESTORED: Reason = (
+    "it widens access, and appeared when the source may have been restored",
+    "undo it at the source, or make it at the target yourself if it is intended",
 );
 
 pub(super) type Entity = BTreeMap<String, Option<String>>;
@@ -47,6 +56,10 @@ impl Rule {
         }
     }
 
+    fn is_grant(&self) -> bool {
+        self.acl().is_some_and(|acl| acl.permission == Allow)
+    }
+
     /// The text by which the target's records name a copied rule. It is a stored format.
     pub(super) fn key(&self) -> String {
         match self {
@@ -54,6 +67,16 @@ impl Rule {
             Self::Quota(entity, key) => json!([entity, key]).to_string(),
         }
     }
+
+    /// The list's entry for a change that appeared together with a loss.
+    pub(super) fn held_key(&self) -> String {
+        format!("held {}", self.key())
+    }
+}
+
+/// The list's entry for a stopped copy that is no sign of a loss.
+pub(super) fn stopped_key(name: &str, source: impl fmt::Display) -> String {
+    format!("stopped {name} {source}")
 }
 
 impl fmt::Display for Rule {
@@ -75,6 +98,8 @@ impl fmt::Display for Rule {
 pub(crate) struct Scope {
     pub(super) config: Arc<MirrorConfig>,
     pub(super) promoted: BTreeSet<(AclResourceType, String)>,
+    /// The topics that are still copies.
+    pub(super) following: BTreeSet<String>,
     /// Whether all topics are promoted.
     pub(crate) is_finished: bool,
 }
@@ -88,26 +113,36 @@ impl Scope {
             .iter()
             .filter(|group| !group.state.is_read_only() && group.source == mirror.source.id);
         let topics = topics.map(|copy| (Topic, copy.name.clone()));
+        let following = selected.clone().filter(|copy| copy.state.is_read_only());
         Self {
+            following: following.map(|copy| copy.name.clone()).collect(),
             config: Arc::clone(&mirror.config),
             promoted: topics.chain(groups.map(|group| (Group, group.id.clone()))).collect(),
             is_finished: selected.map(|copy| copy.state.is_read_only()).max() == Some(false),
         }
     }
 
-    fn includes(&self, rule: &Rule) -> bool {
-        let single = rule
-            .acl()
-            .filter(|acl| acl.pattern_type == AclPatternType::Literal && !is_wildcard(acl));
-        let is_selected = |acl: &Acl| match acl.resource_type {
+    fn selects(&self, rule: &Rule) -> bool {
+        single(rule).is_none_or(|acl| match acl.resource_type {
             Topic => self.config.selects_topic(&acl.name),
             Group => self.config.groups.contains(&acl.name),
             _ => true,
-        };
-        !self.is_finished && single.is_none_or(|acl| is_selected(acl) && !self.has_promoted(acl))
+        })
     }
 
-    fn has_promoted(&self, acl: &Acl) -> bool {
+    pub(super) fn includes(&self, rule: &Rule) -> bool {
+        !self.is_finished
+            && self.selects(rule)
+            && single(rule).is_none_or(|acl| !self.has_promoted(acl))
+    }
+
+    /// Whether the operator wants the target to get back an ACL that it had.
+    fn grants_again(&self, acl: &Acl) -> bool {
+        let accepted = &self.config.accepted;
+        accepted.contains("grant") || accepted.contains(&format!("grant:{}", acl.principal))
+    }
+
+    pub(super) fn has_promoted(&self, acl: &Acl) -> bool {
         let first = if is_wildcard(acl) { "" } else { &acl.name };
         let next = self.promoted.range((acl.resource_type, first.to_owned())..).next();
         next.is_some_and(|(kind, name)| *kind == acl.resource_type && acl.covers(name))
@@ -116,6 +151,16 @@ impl Scope {
 
 fn is_wildcard(acl: &Acl) -> bool {
     acl.pattern_type == AclPatternType::Literal && acl.name == WILDCARD
+}
+
+/// The rule, if it is an ACL for one resource.
+fn single(rule: &Rule) -> Option<&Acl> {
+    rule.acl().filter(|acl| acl.pattern_type == AclPatternType::Literal && !is_wildcard(acl))
+}
+
+/// Whether two ACLs have a resource in common.
+pub(super) fn overlap(a: &Acl, b: &Acl) -> bool {
+    a.resource_type == b.resource_type && (a.covers(&b.name) || b.covers(&a.name))
 }
 
 /// The copier's identity, and the settings of the target's authorizer.
@@ -138,6 +183,17 @@ impl Protection {
         }
     }
 
+    /// The other principals that administer the target through its `own` allow rules.
+    fn admins<'a>(&self, own: &[&'a Acl]) -> BTreeSet<&'a str> {
+        let admins = own.iter().copied().filter(|acl| {
+            acl.resource_type == Cluster
+                && matches!(acl.operation, All | Alter)
+                && !self.super_users.contains(&acl.principal)
+                && acl.principal != self.copier
+        });
+        admins.map(|acl| &*acl.principal).collect()
+    }
+
     /// Whether an ACL for the copier would change what the copier can do.
     fn concerns_copier(&self, acl: &Acl) -> bool {
         matches!(acl.resource_type, Cluster | Group | Topic)
@@ -155,6 +211,33 @@ impl Protection {
             || is_for_all && acl.resource_type == Cluster && !admins.is_empty()
     }
 
+    /// Whether the copier does not need this grant to all users, because one of the `own` ACLs gives it everything.
+    fn can_spare(&self, acl: &Acl, own: &[&Acl]) -> bool {
+        let covers = |other: &&Acl| {
+            (&other.principal, other.resource_type) == (&self.copier, acl.resource_type)
+                && other.operation == All
+                && is_wildcard(other)
+        };
+        acl.principal == EVERY_PRINCIPAL && acl.resource_type != Cluster && own.iter().any(covers)
+    }
+
+    /// Whether one of the target's own ACLs denies something that the `source` may permit.
+    fn rejects(&self, deny: &Acl, source: &Rules) -> bool {
+        let permits = |acl: &Acl| {
+            acl.permission == Allow
+                && overlap(acl, deny)
+                && (acl.principal == deny.principal
+                    || [&*acl.principal, &*deny.principal].contains(&EVERY_PRINCIPAL))
+                && (acl.operation == All
+                    || [acl.operation, All, Describe].contains(&deny.operation))
+        };
+        deny.permission == Deny
+            && self.is_enforced
+            && (self.allow_if_no_acl
+                || source.is_empty()
+                || source.keys().filter_map(Rule::acl).any(permits))
+    }
+
     /// Whether the ACL closes a resource that the copier can use only because no ACL names it.
     fn closes(&self, acl: &Acl, own: &[&Acl]) -> bool {
         let keeps_open = |other: &&Acl| {
@@ -166,11 +249,36 @@ impl Protection {
     }
 }
 
+/// What a cluster stores about the rules that it got from another one.
+#[derive(Debug, Clone, Default)]
+pub(super) struct List {
+    pub(super) keys: BTreeSet<String>,
+    /// Of the two clusters' lists, the one with the lower epoch is outdated.
+    pub(super) epoch: u64,
+}
+
 /// The [keys](Rule::key) of the rules that this mirror has copied, and of those that one in the other direction has.
 #[derive(Debug, Default)]
 pub(super) struct Copied {
     pub(super) to_target: BTreeSet<String>,
     pub(super) to_source: BTreeSet<String>,
+    /// The epoch that outdates the other direction's list.
+    pub(super) next_epoch: Option<u64>,
+}
+
+impl Copied {
+    /// The `opposite` list counts from the first take-over on, until this mirror has applied it.
+    pub(super) fn new(own: List, opposite: List, may_return: bool) -> Self {
+        let has_returned = opposite.epoch > 0 || may_return && !opposite.keys.is_empty();
+        if !has_returned || opposite.epoch < own.epoch {
+            return Self { to_target: own.keys, ..Self::default() };
+        }
+        Self {
+            to_target: own.keys,
+            to_source: opposite.keys,
+            next_epoch: opposite.epoch.checked_add(1),
+        }
+    }
 }
 
 /// The differences between the rules of the two clusters.
@@ -179,8 +287,14 @@ pub(crate) struct Plan {
     pub(super) set: Rules,
     /// The values are `None`.
     pub(super) remove: Rules,
-    /// The ACLs that should be created or removed, but are not.
-    pub(super) withheld: Vec<(Acl, Reason)>,
+    /// The rules that should be set or removed, but are not.
+    pub(super) withheld: Vec<(Rule, Reason)>,
+    /// The changes that close the source after a promotion, which are no problem.
+    closing: Vec<Rule>,
+    /// The target's own deny rules that would reject the source's applications.
+    pub(super) denials: Vec<Acl>,
+    /// The list's new epoch, once the plan is applied.
+    pub(super) epoch: Option<u64>,
     /// The keys that the list of copied rules gains and loses.
     pub(super) remember: Vec<String>,
     pub(super) forget: Vec<String>,
@@ -199,19 +313,21 @@ impl Plan {
         copied: &Copied,
         scope: &Scope,
         protection: &Protection,
+        moved: &Moved,
     ) -> Self {
+        let next_epoch = copied.next_epoch.filter(|_| !scope.is_finished);
         let (returning, copied) = (&copied.to_source, &copied.to_target);
         let own = target.keys().filter(|rule| !copied.contains(&rule.key())).filter_map(Rule::acl);
         let own = Vec::from_iter(own.filter(|acl| acl.permission == Allow));
-        let admins = own.iter().filter(|acl| {
-            acl.resource_type == Cluster
-                && matches!(acl.operation, All | Alter)
-                && !protection.super_users.contains(&acl.principal)
-                && acl.principal != protection.copier
-        });
-        let admins = BTreeSet::from_iter(admins.map(|acl| &*acl.principal));
+        let admins = protection.admins(&own);
         let is_vital = |acl: &Acl, permission| {
-            acl.permission == permission && protection.is_vital(acl, &admins)
+            acl.permission == permission
+                && protection.is_vital(acl, &admins)
+                && (permission == Deny || !protection.can_spare(acl, &own))
+        };
+        // Applications run at the target, or did, so a rule that has left it was removed there.
+        let was_removed = |key: String| {
+            returning.contains(&key) || !scope.promoted.is_empty() && copied.contains(&key)
         };
         let mut plan = Self::default();
         for (rule, limit) in source {
@@ -221,17 +337,31 @@ impl Plan {
                 plan.missing.insert(rule.clone(), *limit);
             }
             if !is_included {
+                if is_missing && deny.is_some() {
+                    plan.leave(rule, scope);
+                }
                 continue;
             }
             plan.unenforced.extend(deny.filter(|_| is_missing || !protection.is_enforced).cloned());
             match rule.acl() {
                 Some(acl) if is_missing && scope.has_promoted(acl) => {
-                    plan.withheld.push((acl.clone(), PROMOTED))
+                    plan.withheld.push((rule.clone(), PROMOTED))
                 }
                 Some(acl)
                     if is_missing && (is_vital(acl, Deny) || protection.closes(acl, &own)) =>
                 {
-                    plan.withheld.push((acl.clone(), LOCKS_OUT))
+                    plan.withheld.push((rule.clone(), LOCKS_OUT))
+                }
+                Some(acl)
+                    if is_missing
+                        && rule.is_grant()
+                        && was_removed(rule.key())
+                        && !scope.grants_again(acl) =>
+                {
+                    plan.withheld.push((rule.clone(), REVOKED))
+                }
+                _ if is_missing && !rule.is_grant() && moved.uses(rule, scope) => {
+                    plan.withheld.push((rule.clone(), PROMOTED))
                 }
                 // It stays the target's own, so it is never removed.
                 Some(acl) if !is_missing && is_vital(acl, Allow) => {}
@@ -241,30 +371,95 @@ impl Plan {
                 }
             }
         }
-        for rule in target.keys().filter(|rule| !source.contains_key(*rule) && scope.includes(rule))
-        {
+        for rule in target.keys().filter(|rule| !source.contains_key(*rule)) {
             let is_own = !copied.contains(&rule.key());
             match rule.acl() {
                 Some(acl) if acl.principal == protection.copier && is_vital(acl, Allow) => {}
-                acl if is_own && !returning.contains(&rule.key()) => {
-                    plan.extra.extend(acl.cloned())
-                }
+                _ if is_own && !scope.includes(rule) => {}
+                _ if !scope.includes(rule) => plan.leave(rule, scope),
+                acl if is_own && !returning.contains(&rule.key()) => match acl {
+                    Some(acl) if protection.rejects(acl, source) => plan.denials.push(acl.clone()),
+                    _ => plan.extra.extend(acl.cloned()),
+                },
                 Some(acl) if is_own && is_vital(acl, Allow) => {
-                    plan.withheld.push((acl.clone(), LOCKS_OUT))
+                    plan.withheld.push((rule.clone(), LOCKS_OUT))
                 }
-                Some(acl) if scope.has_promoted(acl) => plan.withheld.push((acl.clone(), PROMOTED)),
+                Some(acl) if scope.has_promoted(acl) => {
+                    plan.withheld.push((rule.clone(), PROMOTED))
+                }
+                acl if (acl.is_none() || rule.is_grant()) && moved.uses(rule, scope) => {
+                    plan.withheld.push((rule.clone(), PROMOTED))
+                }
                 _ => plan.remove.extend([(rule.clone(), None)]),
             }
         }
         let known = BTreeSet::from_iter(source.keys().chain(target.keys()).map(Rule::key));
         plan.forget = copied.difference(&known).cloned().collect();
-        plan
+        plan.withhold_marked(copied);
+        let is_settled = |rule: &Rule| {
+            source.contains_key(rule) == target.contains_key(rule)
+                || plan.set.contains_key(rule)
+                || plan.remove.contains_key(rule)
+                || !returning.contains(&rule.key())
+        };
+        let epoch = next_epoch.filter(|_| source.keys().chain(target.keys()).all(is_settled));
+        Self { epoch, ..plan }
+    }
+
+    /// Notes a change of a rule that does not follow the source. Ending the writes there is a step of the cut-over.
+    fn leave(&mut self, rule: &Rule, scope: &Scope) {
+        if !scope.selects(rule) {
+            return;
+        }
+        let ends_writes =
+            rule.acl().is_some_and(|acl| matches!(acl.operation, Create | Describe | Write));
+        if scope.is_finished || ends_writes {
+            self.closing.push(rule.clone());
+        } else {
+            self.withheld.push((rule.clone(), PROMOTED));
+        }
+    }
+
+    pub(super) fn changes(&self) -> BTreeSet<Rule> {
+        self.set.keys().chain(self.remove.keys()).cloned().collect()
+    }
+
+    /// Takes changes out of the plan. After a loss, those that widen access are marked, so that they stay out.
+    pub(super) fn hold(&mut self, rules: &BTreeSet<Rule>, is_loss: bool) {
+        let keys = BTreeSet::from_iter(rules.iter().map(Rule::key));
+        self.remember.retain(|key| !keys.contains(key));
+        for rule in rules {
+            let is_added = self.set.remove(rule).is_some();
+            self.remove.remove(rule);
+            self.epoch = None;
+            if is_loss && rule.acl().is_some() && is_added == rule.is_grant() {
+                self.remember.push(rule.held_key());
+            }
+        }
+    }
+
+    /// Withholds the marked changes. A mark ends when the clusters agree on its rule.
+    fn withhold_marked(&mut self, copied: &BTreeSet<String>) {
+        let mut marked = self.changes();
+        marked.retain(|rule| copied.contains(&rule.held_key()));
+        self.hold(&marked, false);
+        let keys = BTreeSet::from_iter(marked.iter().map(Rule::held_key));
+        self.forget.retain(|key| !keys.contains(key));
+        self.withheld.extend(marked.into_iter().map(|rule| (rule, RESTORED)));
     }
 
     pub(super) fn report_withheld(&self, findings: &mut Findings) {
-        for (acl, (reason, remedy)) in &self.withheld {
-            let cause = format!("the change of the ACL `{acl}` is not copied, because {reason}");
-            findings.block(&format!("acls:{}", acl.principal), problem(None, cause, remedy));
+        for (rule, reason) in &self.withheld {
+            let (noun, mut name) = match rule {
+                Rule::Acl(acl) => ("ACL", format!("acls:{}", acl.principal)),
+                Rule::Quota(..) => ("quota", "quotas:promoted".to_owned()),
+            };
+            if *reason == REVOKED && !findings.accepts(&name) {
+                name = name.replacen("acls", "grant", 1);
+            }
+            let cause =
+                format!("the change of the {noun} `{rule}` is not copied, because {}", reason.0);
+            findings.block(&name, problem(None, cause, reason.1));
         }
     }
 
@@ -290,6 +485,15 @@ impl Plan {
             }
             let note = |acl| format!("only the target has the ACL `{acl}`, which stays");
             findings.notes.extend(self.extra.iter().map(note));
+            let note =
+                |rule| format!("the source's change of `{rule}` is not copied after the promotion");
+            findings.notes.extend(self.closing.iter().map(note));
+        }
+        for acl in &self.denials {
+            let cause =
+                format!("only the target has the ACL `{acl}`, which would reject applications");
+            let remedy = "remove it there with `odeon acl remove`";
+            findings.block(&format!("acls:{}", acl.principal), problem(None, cause, remedy));
         }
         for acl in &self.unenforced {
             let remedy = match self.missing.contains_key(&Rule::Acl(acl.clone())) {

@@ -8,8 +8,23 @@ use odeon_model::mirror::MirrorProblem;
 use crate::{MirrorConfig, MirroredTopic, problem};
 
 /// The kinds of problem that can be accepted.
-const KINDS: [&str; 9] =
-    ["acls", "group", "hidden", "quotas", "removed", "replicas", "settings", "topic", "unmatched"];
+const KINDS: [&str; 15] = [
+    "access",
+    "acls",
+    "deny",
+    "diverged",
+    "grant",
+    "group",
+    "hidden",
+    "live",
+    "quotas",
+    "removed",
+    "replicas",
+    "schemas",
+    "settings",
+    "topic",
+    "unmatched",
+];
 
 /// Validates a value of `--accept`.
 ///
@@ -32,6 +47,8 @@ pub(crate) struct Findings {
     pub(crate) problems: Vec<MirrorProblem>,
     /// Whether one of the problems stays until an operator acts.
     pub(crate) is_blocked: bool,
+    /// The names by which problems can be accepted.
+    pub(crate) acceptable: Vec<String>,
     /// The causes of the accepted problems.
     pub(crate) accepted: Vec<String>,
     /// Differences that are not problems.
@@ -57,6 +74,7 @@ impl Findings {
             true => name.to_owned(),
             false => format!("'{}'", name.replace('\'', r"'\''")),
         };
+        self.acceptable.push(name.to_owned());
         problem.remedy += &format!(" (or --accept {word})");
         self.problems.push(problem);
     }
@@ -90,6 +108,14 @@ impl Findings {
         let mut names = Vec::from_iter(topics.iter().map(|topic| &*topic.name));
         names.extend(copies.iter().map(|copy| &*copy.name));
         names.retain(|name| all.selects_topic(name));
+        let config = Arc::clone(&self.config);
+        for name in config.position_topics.iter().filter(|_| config.requires_position_topics) {
+            if !names.contains(&name.as_str()) || !config.selects_topic(name) {
+                let cause = format!("'{name}' in position.topics names no topic that is copied");
+                let remedy = "correct or remove the name, or select that topic";
+                self.block(&format!("unmatched:{name}"), problem(None, cause, remedy));
+            }
+        }
         for entry in self.config.topics.unmatched(&names) {
             if all.selects_topic(&entry) {
                 self.unmatched("topic", &entry);

@@ -158,10 +158,14 @@ impl Flow {
         self.gate.awaited = None;
     }
 
-    /// Lets held partitions be copied up to these offsets.
+    /// Lets held partitions be copied up to these offsets, and those with positions only once no others are left.
     pub(super) fn raise_limits(&mut self, ends: &Offsets) {
+        let mut waiting = ends.keys().filter_map(|key| self.partitions.get(key));
+        let has_records = waiting.any(|one| !one.content.has_positions);
         for (key, end) in ends {
-            if let Some(partition) = self.partitions.get_mut(key) {
+            if let Some(partition) = self.partitions.get_mut(key)
+                && !(has_records && partition.content.has_positions)
+            {
                 partition.limit = partition.limit.max(*end);
             }
         }
@@ -527,6 +531,12 @@ impl Flow {
             *complete = partition.complete_ms().min(*complete);
             if partition.is_in_first_copy() && summary.first_copy.last() != Some(&key.topic) {
                 summary.first_copy.push(Arc::clone(&key.topic));
+            }
+            if partition.is_resumed != Some(false) {
+                summary.resumed.insert(Arc::clone(&key.topic));
+            }
+            if partition.content.has_positions {
+                summary.position_topics.insert(key.topic.to_string());
             }
             let last_topic = summary.problems.last().and_then(|last| last.topic.as_deref());
             if last_topic != Some(&*key.topic) {

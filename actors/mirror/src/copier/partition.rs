@@ -12,6 +12,7 @@ use odeon_model::mirror::{MirrorAppend, join_error};
 use odeon_protocol::messages::fetch_response::PartitionData;
 use odeon_records::{RecordsError, split_batches};
 
+use super::content::Content;
 use super::locate::Location;
 use super::tail::{Comparison, Tail};
 use super::{Assignment, Now};
@@ -74,6 +75,9 @@ pub(super) struct Partition {
     pub(super) attempt: u64,
     /// Nothing is copied from this offset on.
     pub(super) limit: Offset,
+    pub(super) content: Content,
+    /// Whether the copy had records when it was first located.
+    pub(super) is_resumed: Option<bool>,
     pub(super) queued: Option<Chunk>,
     /// The number of the last response with batches of this partition.
     pub(super) served: u64,
@@ -105,6 +109,8 @@ impl Partition {
             topic,
             phase: Phase::Waiting(Duration::ZERO),
             attempt: 0,
+            content: Content::default(),
+            is_resumed: None,
             queued: None,
             served: 0,
             failure: None,
@@ -174,7 +180,8 @@ impl Partition {
 
     /// Whether something waits for the next fetch.
     pub(super) fn is_urgent(&self) -> bool {
-        !self.is_verified || (self.topic.is_held && self.copied < self.limit)
+        let is_held = self.topic.is_held || self.content.has_positions;
+        !self.is_verified || (is_held && self.copied < self.limit)
     }
 
     /// Drops what was fetched, and starts again after a backoff.
@@ -207,6 +214,7 @@ impl Partition {
         location.tail = location.tail.filter(|_| location.source_start < end);
         let start = if end == 0 { location.source_start } else { 0 };
         self.first.get_or_insert(start..source_end);
+        self.is_resumed.get_or_insert(end > 0);
         self.copied = end;
         self.source_end = source_end;
         self.is_verified = location.tail.is_none();
@@ -226,6 +234,9 @@ impl Partition {
         self.noted_end.get_or_insert((self.source_end, response.requested_ms));
         if !batches.is_empty() {
             self.served = response.number;
+        }
+        if self.content.examine(&batches, self.topic.is_rewritten) {
+            self.limit = 0;
         }
         if self.verify(&mut batches)? {
             self.queue(batches, response, max_bytes)?;

@@ -1,7 +1,7 @@
 //! The group requests that `Admin` lacks: reads of many groups, and writes that name a mirror's state.
 
-use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 
 use odeon_client::{ClientError, CommittedOffset};
 use odeon_kernel::locks;
@@ -53,6 +53,8 @@ pub(crate) enum Kind {
 pub(crate) struct Listed {
     pub(crate) kind: Kind,
     pub(crate) has_members: bool,
+    /// False for a group that was only requested by name.
+    pub(crate) exists: bool,
 }
 
 /// A group of one cluster.
@@ -61,6 +63,8 @@ pub(crate) struct Group {
     pub(crate) id: String,
     pub(crate) listed: Listed,
     pub(crate) positions: Positions,
+    /// The topics that are assigned to its members. Only a round reads them.
+    pub(crate) topics: BTreeSet<Arc<str>>,
     /// Why its positions are unknown.
     pub(crate) error: Option<ClientError>,
 }
@@ -106,7 +110,7 @@ impl Coordinators {
                 _ => Kind::Other,
             };
             let has_members = !matches!(&*one.state.to_ascii_lowercase(), "empty" | "dead");
-            (one.group_id, Listed { kind, has_members })
+            (one.group_id, Listed { kind, has_members, exists: true })
         });
         Ok(groups.collect())
     }
@@ -161,6 +165,7 @@ impl Coordinators {
             Group {
                 id,
                 listed,
+                topics: BTreeSet::new(),
                 error: result.as_ref().err().cloned(),
                 positions: result.unwrap_or_default(),
             }

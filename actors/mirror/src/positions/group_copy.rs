@@ -1,5 +1,8 @@
 //! How a group of the target differs from the source's, and who may write to it. Pure.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use odeon_client::{ClientError, CommittedOffset};
 use odeon_model::mirror::{MirrorProblem, MirrorState};
 use odeon_model::{ErrorCode, TopicPartition};
@@ -28,6 +31,19 @@ impl Bounds {
             Some((partition, position))
         });
         clipped.collect()
+    }
+
+    /// Returns the log start for each partition without a position, in `topics` and in the topics of `positions`. No
+    /// broker knows how far a consumer has read there, so any later offset could skip records.
+    pub(crate) fn gaps(&self, positions: &Positions, mut topics: BTreeSet<Arc<str>>) -> Positions {
+        topics.extend(positions.keys().map(|one| Arc::clone(&one.topic)));
+        let all = topics.into_iter().flat_map(|topic| {
+            self.ends.range(
+                TopicPartition::new(Arc::clone(&topic), 0)..=TopicPartition::new(topic, i32::MAX),
+            )
+        });
+        let gaps = all.filter(|(one, _)| !positions.contains_key(*one));
+        self.clip(gaps.map(|(one, _)| (one.clone(), CommittedOffset::at(-1))).collect())
     }
 }
 
@@ -89,6 +105,8 @@ pub(crate) struct GroupCopy {
     pub(crate) owner: Owner,
     /// The positions that the target lacks, and -1 for those that the source no longer has.
     pub(crate) changed: Positions,
+    /// The log starts that stand in for the offsets that the source lacks.
+    pub(crate) filled: Positions,
     /// What keeps the copy from following the source.
     pub(crate) problem: Option<MirrorProblem>,
     settings: Result<Changes, ClientError>,
@@ -105,6 +123,7 @@ impl GroupCopy {
             existing,
             owner: Owner::Unclaimed,
             changed: Positions::new(),
+            filled: Positions::new(),
             problem: None,
             settings,
         }
@@ -118,8 +137,12 @@ impl GroupCopy {
     /// Compares the positions within `bounds`. Returns whether the group concerns the mirror.
     pub(crate) fn plan(&mut self, bounds: &Bounds, source_id: &str, take_over: bool) -> bool {
         self.source.positions = bounds.clip(std::mem::take(&mut self.source.positions));
+        self.owner = self.existing.owner(&self.source.positions, source_id, take_over);
+        if self.is_ours() && self.source.error.is_none() {
+            self.filled = bounds.gaps(&self.source.positions, self.topics(bounds, take_over));
+            self.source.positions.extend(self.filled.clone());
+        }
         let (wanted, current) = (&self.source.positions, self.existing.positions());
-        self.owner = self.existing.owner(wanted, source_id, take_over);
         self.changed = wanted.clone();
         self.changed.retain(|one, position| current.get(one) != Some(&*position));
         let removed = current.iter().filter(|(one, position)| {
@@ -137,6 +160,66 @@ impl GroupCopy {
             Owner::Applications => false,
             Owner::Unclaimed | Owner::Other(_) => !wanted.is_empty() || self.source.error.is_some(),
         }
+    }
+
+    /// The topics that the group reads, even if the source has no offsets in them.
+    fn topics(&self, bounds: &Bounds, take_over: bool) -> BTreeSet<Arc<str>> {
+        let existing = self.existing.positions();
+        let mut topics = BTreeSet::from_iter(existing.keys().map(|one| Arc::clone(&one.topic)));
+        // On the way back, the target's offsets can be ones that never reached the source.
+        if !take_over || self.source.positions.is_empty() {
+            // The members that have left show only in the log starts that an earlier round has written.
+            let is_share =
+                self.existing.group.as_ref().is_some_and(|one| one.listed.kind == Kind::Share);
+            for (one, position) in existing {
+                if is_share || bounds.starts.get(one) < Some(&position.offset) {
+                    topics.remove(&one.topic);
+                }
+            }
+        }
+        topics.extend(self.source.topics.iter().cloned());
+        topics
+    }
+
+    pub(super) fn has_commits(&self) -> bool {
+        self.source.positions.len() > self.filled.len()
+    }
+
+    /// Whether the source lacks the group, and its copy has no position that the source cannot speak for.
+    pub(super) fn is_deleted(&self, bounds: &Bounds) -> bool {
+        matches!(self.owner, Owner::Mirror(_))
+            && !self.source.listed.exists
+            && !self.has_commits()
+            && self
+                .existing
+                .group
+                .iter()
+                .chain([&self.source])
+                .all(|one| one.error.is_none() && !one.listed.has_members)
+            && self.existing.positions().keys().all(|one| bounds.ends.contains_key(one))
+    }
+
+    /// Whether a position of the target would be lowered or removed.
+    pub(super) fn goes_back(&self) -> bool {
+        let current = self.existing.positions();
+        self.changed
+            .iter()
+            .any(|(one, new)| current.get(one).is_some_and(|old| new.offset < old.offset))
+    }
+
+    /// Names the records that the group receives because it has no offset.
+    pub(crate) fn replay_note(&self, bounds: &Bounds) -> Option<String> {
+        let counts = self.filled.iter().filter_map(|(one, start)| {
+            Some((one, bounds.ends.get(one)? - start.offset)).filter(|(_, count)| *count > 0)
+        });
+        let counts = Vec::from_iter(counts);
+        let (id, example) = (&self.source.id, counts.first()?.0);
+        let count: i64 = counts.iter().map(|(_, count)| count).sum();
+        Some(format!(
+            "group '{id}' reads {count} offsets from the start of the partitions in which it has committed none, such \
+             as {example}, whatever its auto.offset.reset; to start later, commit offsets there at the source, or \
+             delete a group that never commits at the target after the promotion"
+        ))
     }
 
     /// Why no position can be written.
@@ -236,6 +319,26 @@ mod tests {
             |offset| (0..3).map(|index| (TopicPartition::new("t", index), offset)).collect();
         let bounds = Bounds { starts: offsets(3), ends: offsets(20) };
         assert_eq!(bounds.clip(positions(&[5, 21, -1, 7])), positions(&[5, 20, 3]));
+    }
+
+    #[test]
+    fn a_partition_without_an_offset_gets_the_log_start_also_after_its_members_have_left() {
+        let offsets =
+            |offset| (0..2).map(|index| (TopicPartition::new("t", index), offset)).collect();
+        let bounds = Bounds { starts: offsets(3), ends: offsets(20) };
+        let plan = |source: Group, copied: &[i64]| {
+            let mut existing = existing("copying", "a", Some(false));
+            existing.group.as_mut().unwrap().positions = positions(copied);
+            let mut copy = GroupCopy::new(source, existing, Ok(Changes::new()));
+            copy.plan(&bounds, "a", false);
+            copy.source.positions
+        };
+        let partial = Group { positions: positions(&[7]), ..Group::default() };
+        assert_eq!(plan(partial, &[]), positions(&[7, 3]));
+        let subscribed = Group { topics: BTreeSet::from(["t".into()]), ..Group::default() };
+        assert_eq!(plan(subscribed, &[]), positions(&[3, 3]));
+        assert_eq!(plan(Group::default(), &[2, 3]), positions(&[3, 3]));
+        assert_eq!(plan(Group::default(), &[7, 3]), positions(&[]));
     }
 
     #[test]

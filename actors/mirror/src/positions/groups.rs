@@ -68,6 +68,24 @@ impl Groups {
         self.source.read(listed, require_stable).await
     }
 
+    /// Adds the topics of the consumer groups' members, and returns the first error.
+    pub(super) async fn read_topics(&self, groups: &mut [Group]) -> Result<(), ClientError> {
+        let (admin, mut reads) = (&self.mirror.source.admin(), Vec::new());
+        for group in groups {
+            if group.listed.has_members && group.listed.kind != Kind::Share && group.error.is_none()
+            {
+                reads.push(async move {
+                    let members = admin.describe_group(&group.id).await?.members.into_iter();
+                    group.topics =
+                        members.flat_map(|one| one.assignment).map(|one| one.topic).collect();
+                    Ok::<(), ClientError>(())
+                });
+            }
+        }
+        let mut errors = concurrently(reads).await.into_iter().filter_map(Result::err);
+        errors.find(|error| error.code() != Some(ErrorCode::GroupIdNotFound)).map_or(Ok(()), Err)
+    }
+
     /// Adds what the target has of the source's `groups`. `mirrored` is sorted by id.
     pub(crate) async fn pair(
         &self,
@@ -153,8 +171,12 @@ impl Groups {
         expected: MirrorState,
     ) -> Result<(), ClientError> {
         let Group { id, listed, .. } = &copy.source;
-        if !copy.changed.is_empty() {
-            Box::pin(self.target.commit(id, listed.kind, &copy.changed, expected)).await?;
+        // A queue that has run at the target may have finished jobs after an unchanged start. A write clears those.
+        let is_reset =
+            listed.kind == Kind::Share && expected == MirrorState::Sealed && copy.problem.is_none();
+        let positions = if is_reset { &copy.source.positions } else { &copy.changed };
+        if !positions.is_empty() {
+            Box::pin(self.target.commit(id, listed.kind, positions, expected)).await?;
         }
         alter(&self.mirror.target.endpoint, GROUP, copy.setting_changes().as_slice()).await
     }

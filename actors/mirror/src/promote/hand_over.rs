@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_client::{ClientError, OffsetSpec};
-use odeon_model::mirror::{self, MirrorProblem, MirrorState, PROMOTED_END};
+use odeon_model::mirror::{self, MirrorProblem, MirrorSource, MirrorState, PROMOTED_END};
 use odeon_model::{Offset, TopicPartition};
 
 use crate::positions::groups::state_change;
@@ -143,8 +143,8 @@ pub(crate) async fn grown_sources(
             }
             Some(_) => {
                 let cause = format!("the source has a new topic '{name}', which is not copied");
-                let remedy =
-                    "save and delete the target's topic to get a copy, or add it to topics.exclude";
+                let remedy = "after a failover, run `odeon mirror failback`; otherwise save and delete the target's \
+                              topic to get a copy, or add it to topics.exclude";
                 problems.push(problem(Some(name), cause, remedy));
             }
             None => {}
@@ -164,10 +164,26 @@ pub(crate) async fn grown_sources(
         let end = counts.get(&*name).map(|count| total(&ends, &name, *count));
         if promoted_end.is_some() && end > promoted_end {
             let cause = format!("the source of topic '{name}' has grown beyond its promoted copy");
-            let remedy = "move its producers, send those records to the target yourself, and add it to topics.exclude";
+            let remedy = "after a failover, run `odeon mirror failback`; otherwise move its producers, send those \
+                          records to the target yourself, and add it to topics.exclude";
             problems.push(problem(Some(&name), cause, remedy));
         }
     }
+    // During a failback, the source's topic grows or is replaced because it is a copy of the target's.
+    let names = Vec::from_iter(problems.iter().filter_map(|one| one.topic.as_deref()));
+    if names.is_empty() {
+        return Ok(problems);
+    }
+    let mut returning = BTreeSet::new();
+    for (name, settings) in mirror.source.admin().mirror_settings(&names).await? {
+        let follows_target = settings.is_ok_and(|own| {
+            MirrorState::of(&own).is_some_and(MirrorState::is_read_only)
+                && MirrorSource::of(&own)
+                    .is_some_and(|its| its.cluster_id == mirror.target.endpoint.id)
+        });
+        returning.extend(follows_target.then_some(name));
+    }
+    problems.retain(|one| one.topic.as_deref().is_none_or(|name| !returning.contains(name)));
     Ok(problems)
 }
 

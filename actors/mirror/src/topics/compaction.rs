@@ -17,6 +17,7 @@ use odeon_model::mirror::{self, MirrorProblem};
 use odeon_model::{ErrorCode, Offset, TopicId, TopicPartition};
 use odeon_records::split_batches;
 
+use super::marks::{Role, lists};
 use super::plan::{DELETE_RETENTION, Pair, Step};
 use super::{planner, survey};
 use crate::Mirror;
@@ -205,6 +206,9 @@ impl Sampler {
         let Step::Copy { source, copy } = planner(&self.mirror).step(pair) else {
             return Ok(());
         };
+        if Role::of(source, copy) == Role::Primary && lists(&source.own, "cleanup.policy") {
+            return Ok(());
+        }
         // A pass fixes when its tombstones expire, so a raised period must arrive first.
         if copy.number(DELETE_RETENTION) < source.number(DELETE_RETENTION)
             && !self.mirror.config.topic_configs.contains_key(DELETE_RETENTION)

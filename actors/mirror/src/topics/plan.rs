@@ -7,6 +7,9 @@ use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{self, MirrorProblem, MirrorSource, MirrorState, origin_of};
 use odeon_model::{ErrorCode, TopicId};
 
+use super::marks::{self, Role};
+use super::settings::Desired;
+use super::{primary, unwritten};
 use crate::copier::{Assignment, Schemas};
 use crate::progress::request_problem;
 use crate::{MirrorConfig, MirrorError, MirroredTopic, SCHEMAS, problem, remedy};
@@ -17,32 +20,32 @@ pub(super) const DELETE_RETENTION: &str = "delete.retention.ms";
 
 /// A topic in one cluster.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Side {
-    pub(super) id: TopicId,
-    pub(super) partition_count: i32,
-    pub(super) replication_factor: Option<i16>,
+pub(crate) struct Side {
+    pub(crate) id: TopicId,
+    pub(crate) partition_count: i32,
+    pub(crate) replication_factor: Option<i16>,
     /// The settings of the topic itself.
-    pub(super) own: ConfigMap,
+    pub(crate) own: ConfigMap,
     /// Those, and the broker's defaults.
-    pub(super) effective: ConfigMap,
+    pub(crate) effective: ConfigMap,
 }
 
 impl Side {
-    pub(super) fn is_compacted(&self) -> bool {
+    pub(crate) fn is_compacted(&self) -> bool {
         self.effective.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
     }
 
-    pub(super) fn number(&self, key: &str) -> Option<i64> {
+    pub(crate) fn number(&self, key: &str) -> Option<i64> {
         self.effective.get(key)?.trim().parse().ok()
     }
 }
 
 /// A topic's name in both clusters. A side is `None` if that cluster has no such topic.
 #[derive(Debug, Clone)]
-pub(super) struct Pair {
-    pub(super) name: String,
-    pub(super) source: Result<Option<Side>, ClientError>,
-    pub(super) copy: Result<Option<Side>, ClientError>,
+pub(crate) struct Pair {
+    pub(crate) name: String,
+    pub(crate) source: Result<Option<Side>, ClientError>,
+    pub(crate) copy: Result<Option<Side>, ClientError>,
 }
 
 #[derive(Debug)]
@@ -54,6 +57,16 @@ pub(super) enum Step<'a> {
     /// Continue the target's topic, if its records are the source's.
     TakeOver {
         source: &'a Side,
+        copy: &'a Side,
+    },
+    /// Fence the target's unrelated topic, if it was never written.
+    Claim {
+        source: &'a Side,
+        copy: &'a Side,
+    },
+    /// Make that fenced topic the copy, or release it.
+    Settle {
+        source: Option<&'a Side>,
         copy: &'a Side,
     },
     Copy {
@@ -105,11 +118,39 @@ impl Planner<'_> {
                 "raise the source's inter.broker.protocol.version to at least 2.8",
             )),
             (Ok(Some(source)), None) => Step::Create { source },
+            (Ok(Some(source)), Some(copy)) if self.is_unrelated(source, copy) => {
+                Step::Claim { source, copy }
+            }
             (Ok(Some(source)), Some(copy)) => match self.obstacle(source, copy) {
                 None => Step::TakeOver { source, copy },
-                Some((cause, remedy)) => Step::Problem(name_taken(&pair.name, cause, remedy)),
+                Some((cause, remedy)) => {
+                    let remedy = remedy.or(failback_remedy(source, copy));
+                    Step::Problem(name_taken(&pair.name, cause, remedy))
+                }
             },
         }
+    }
+
+    /// Whether the target's topic has no part in any mirror, and the source's is not a copy from the target.
+    fn is_unrelated(&self, source: &Side, copy: &Side) -> bool {
+        let follows_target = MirrorState::of(&source.own).is_some_and(MirrorState::is_read_only)
+            && MirrorSource::of(&source.own).is_some_and(|its| its.cluster_id == self.target_id);
+        !follows_target
+            && origin_of(&source.own, source.id) != copy.id
+            && !copy.own.keys().any(|key| key.starts_with(mirror::PREFIX))
+    }
+
+    /// The settings of a copy, and the value of its [`mirror::OVERRIDES`].
+    pub(super) fn settings(&self, source: &Side, copy: &Side, role: Role) -> (Desired, String) {
+        let overrides = &self.config.topic_configs;
+        if role == Role::Primary {
+            let expires = primary::changed_policy(source, copy).is_none();
+            return (primary::desired(source, copy, overrides), marks::of_primary(copy, expires));
+        }
+        let is_following = MirrorState::of(&copy.own).is_some_and(MirrorState::is_read_only);
+        let mark =
+            marks::of_standby(source, copy, overrides, !is_following && !source.is_compacted());
+        (Desired::new(source, Some(copy), overrides), mark)
     }
 
     /// The state of a copy of this mirror's source, and the id of the topic that it follows.
@@ -127,6 +168,9 @@ impl Planner<'_> {
         followed: TopicId,
     ) -> Step<'a> {
         match (state, copy.own.get(mirror::ERROR), &pair.source) {
+            (.., Ok(source)) if unwritten::is_fenced(copy) => {
+                Step::Settle { source: source.as_ref().filter(|one| one.id == followed), copy }
+            }
             (MirrorState::Promoted, ..) => Step::Promoted,
             (MirrorState::Sealed, ..) => Step::Sealed,
             (_, Some(cause), _) => Step::Stopped(cause),
@@ -167,7 +211,9 @@ impl Planner<'_> {
             let remedy = "check the direction of the mirror; to reverse it, promote the source's topic first";
             Some(("the source's topic is still a copy of it", Some(remedy)))
         } else if !self.config.take_over {
-            Some(("it has the same origin", Some("add --take-over to continue it")))
+            let remedy =
+                "run `odeon mirror failback` for the way back, or add --take-over to continue it";
+            Some(("it has the same origin", Some(remedy)))
         } else if copy.partition_count > source.partition_count {
             Some(("it has more partitions than the source's", None))
         } else {
@@ -186,7 +232,7 @@ impl Planner<'_> {
         .map(|(key, value)| (key.to_owned(), value))
     }
 
-    fn source_of(&self, source: &Side) -> MirrorSource {
+    pub(super) fn source_of(&self, source: &Side) -> MirrorSource {
         MirrorSource { cluster_id: self.source_id.to_owned(), topic_id: source.id }
     }
 
@@ -199,12 +245,9 @@ impl Planner<'_> {
             source: self.source_of(source),
             is_held: self.config.position_topics.contains(name) && name != SCHEMAS,
             is_rewritten,
-            keeps_records: self.config.overrides_retention(),
-            // Without these values, no missing offset is known to be harmless.
-            delete_retention_ms: is_rewritten.then(|| {
-                let period_ms = source.number(DELETE_RETENTION).unwrap_or(0);
-                period_ms.min(copy.number(DELETE_RETENTION).unwrap_or(period_ms))
-            }),
+            keeps_records: self.config.overrides_retention()
+                || Role::of(source, copy) == Role::Primary,
+            delete_retention_ms: tombstone_period(source, copy),
             complete_ms: copy.number(mirror::COMPLETE_MS).unwrap_or(0),
         }
     }
@@ -278,6 +321,18 @@ impl Planner<'_> {
     }
 }
 
+/// How long a copy can lag without missing a tombstone, if that matters to it.
+pub(crate) fn tombstone_period(source: &Side, copy: &Side) -> Option<i64> {
+    let keeps_policy = marks::lists(&source.own, "cleanup.policy")
+        && Role::of(source, copy) == Role::Primary
+        && primary::changed_policy(source, copy).is_none();
+    (copy.is_compacted() || source.is_compacted() && !keeps_policy).then(|| {
+        // Without these values, no missing offset is known to be harmless.
+        let period_ms = source.number(DELETE_RETENTION).unwrap_or(0);
+        period_ms.min(copy.number(DELETE_RETENTION).unwrap_or(period_ms))
+    })
+}
+
 /// The change that stores how far a compacted copy is complete, four times in each `delete.retention.ms`.
 pub(super) fn refresh(topic: &Assignment, complete_ms: Option<i64>) -> Option<ConfigChange> {
     let interval_ms = (topic.delete_retention_ms? / 4).max(MIN_REFRESH_MS);
@@ -298,6 +353,14 @@ pub(super) fn is_deferred(
     matches!(change, ConfigChange::Set(key, value)
         if key == DELETE_RETENTION || (key == "cleanup.policy" && !value.contains("compact")))
         && topic.delete_retention_ms.is_some_and(|period_ms| age_ms > period_ms.max(MIN_REFRESH_MS))
+}
+
+/// The remedy for a primary's topic that has diverged from its standby's.
+pub(super) fn failback_remedy(source: &Side, copy: &Side) -> Option<&'static str> {
+    let is_related = origin_of(&source.own, source.id) == origin_of(&copy.own, copy.id);
+    (is_related && Role::of(source, copy) == Role::Primary).then_some(
+        "run `odeon mirror failback`, which saves the records that only the target has before it replaces the topic",
+    )
 }
 
 pub(super) fn name_taken(name: &str, cause: &str, remedy: Option<&str>) -> MirrorProblem {

@@ -2,12 +2,10 @@
 
 use odeon_client::ConfigChange;
 use odeon_model::config::{ConfigMap, find_topic, review_setting, validate};
-use odeon_model::mirror::{CLEANUP_SETTINGS, OVERRIDES};
+use odeon_model::mirror::{self, CLEANUP_SETTINGS};
 
 use super::plan::Side;
 
-/// The entry that stays in [`OVERRIDES`] once a copy was compacted independently of its source. Brokers ignore it.
-pub(crate) const WAS_COMPACTED: &str = "was.compacted";
 /// The starts of the settings that describe a cluster, not a topic's records: they are neither copied nor removed.
 const LOCAL: [&str; 7] = [
     "follower.replication.",
@@ -21,7 +19,7 @@ const LOCAL: [&str; 7] = [
 /// The settings that a copy always has itself, so that no change of the target's defaults deletes its records.
 const PINNED: [&str; 3] = CLEANUP_SETTINGS;
 /// The other settings whose effective values are copied, where the target's default differs.
-const INHERITED: [&str; 11] = [
+pub(super) const INHERITED: [&str; 11] = [
     "compression.type",
     "delete.retention.ms",
     "max.compaction.lag.ms",
@@ -117,28 +115,14 @@ pub(super) fn translate_timestamps(mut side: Side) -> Side {
     side
 }
 
-/// The change that tells the target's brokers by which settings a copy removes records itself.
-/// `had_own_policy` is for a topic that is taken over, and did not follow its source until now.
-pub(super) fn mark_overrides(
-    copy: &Side,
-    overrides: &ConfigMap,
-    had_own_policy: bool,
-) -> Option<ConfigChange> {
-    let mut keys = CLEANUP_SETTINGS.to_vec();
-    keys.retain(|key| overrides.contains_key(*key));
-    let current = copy.own.get(OVERRIDES).map_or("", String::as_str);
-    let lists = |key| current.split(',').any(|one| one == key);
-    if lists(WAS_COMPACTED) || copy.is_compacted() && (had_own_policy || lists("cleanup.policy")) {
-        keys.push(WAS_COMPACTED);
-    }
-    match keys.join(",") {
-        list if list == current => None,
-        list if list.is_empty() => Some(ConfigChange::Unset(OVERRIDES.to_owned())),
-        list => Some(ConfigChange::Set(OVERRIDES.to_owned(), list)),
-    }
+/// Whether a local setting is an operator's choice for the topic, rather than state that the cluster keeps in it.
+pub(super) fn is_chosen_locally(key: &str) -> bool {
+    let is_state =
+        key.starts_with(mirror::PREFIX) || key.ends_with(".owner") || key.contains(".throttled.");
+    is_local(key) && !is_state && find_topic(key).is_some()
 }
 
-fn is_local(key: &str) -> bool {
+pub(super) fn is_local(key: &str) -> bool {
     LOCAL.iter().any(|start| key.starts_with(start))
 }
 
@@ -153,7 +137,7 @@ fn is_default(copy: Option<&Side>, key: &str, value: &str) -> bool {
 }
 
 /// Compares values, not their spelling.
-fn is_same(key: &str, a: &str, b: &str) -> bool {
+pub(super) fn is_same(key: &str, a: &str, b: &str) -> bool {
     let parse = |text| validate(find_topic(key)?, text).ok();
     a == b || parse(a).is_some_and(|a| Some(a) == parse(b))
 }

@@ -16,12 +16,12 @@ use crate::endpoint::Endpoint;
 use crate::target::{own, partition_count};
 
 /// How many topics' settings are in memory at a time.
-pub(super) const TOPICS_PER_SURVEY: usize = 200;
+pub(crate) const TOPICS_PER_SURVEY: usize = 200;
 const BROKER_RESOURCE: i8 = 4;
 /// The default of `socket.request.max.bytes`.
 const DEFAULT_REQUEST_BYTES: usize = 100 * 1024 * 1024;
 
-pub(super) async fn pairs(mirror: &Mirror, names: &[&str]) -> Result<Vec<Pair>, ClientError> {
+pub(crate) async fn pairs(mirror: &Mirror, names: &[&str]) -> Result<Vec<Pair>, ClientError> {
     let both = try_join(sides(&mirror.source, names), sides(&mirror.target.endpoint, names));
     let (sources, copies) = both.await?;
     let pairs = names.iter().zip(sources).zip(copies).map(|((name, source), copy)| Pair {
@@ -33,7 +33,7 @@ pub(super) async fn pairs(mirror: &Mirror, names: &[&str]) -> Result<Vec<Pair>, 
 }
 
 /// Topics are requested by name, because a list of all topics hides the difference between a deletion and lost rights.
-async fn sides(
+pub(crate) async fn sides(
     cluster: &Endpoint,
     names: &[&str],
 ) -> Result<Vec<Result<Option<Side>, ClientError>>, ClientError> {

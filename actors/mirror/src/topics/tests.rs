@@ -5,8 +5,10 @@ use odeon_records::BatchBuilder;
 use proptest::prelude::*;
 
 use super::compaction::compacted_to;
+use super::marks::{self, Role};
 use super::plan::{Pair, Planner, Side, Step, is_deferred, refresh};
-use super::settings::{Desired, mark_overrides, translate_timestamps};
+use super::primary;
+use super::settings::{Desired, translate_timestamps};
 use crate::MirrorConfig;
 use crate::copier::Schemas;
 use crate::endpoint::rejection;
@@ -174,22 +176,78 @@ fn the_stored_settings_of_a_copy_keep_their_form() {
     assert_eq!(read(stored), Some(vec![7, 0]));
     assert_eq!(read(&mirror::encode_compacted(Uuid([3; 16]), &[7])), None);
 
-    let marked = copy("a", "copying", "odeon.mirror.overrides=cleanup.policy,retention.ms");
-    let overrides = map("retention.ms=5 segment.ms=9 cleanup.policy=delete");
-    assert_eq!(mark_overrides(&marked, &overrides, false), None);
-    assert!(matches!(mark_overrides(&marked, &map(""), false), Some(ConfigChange::Unset(_))));
+    let source = side(
+        1,
+        "min.insync.replicas=2 odeon.remote.owner=x",
+        "cleanup.policy=compact,delete retention.ms=-1",
+    );
+    let stored = "retention.ms,standby,replicas=3,given.retention.ms=5,source.cleanup.policy=compact;delete,\
+                  source.min.insync.replicas=2,source.retention.ms=-1";
+    assert_eq!(marks::of_standby(&source, &Side::default(), &map("retention.ms=5"), false), stored);
+    let standby = copy("a", "promoted", &format!("retention.ms=5 odeon.mirror.overrides={stored}"));
+    assert_eq!(marks::original_replicas(&standby.own), Some(3));
+    let expected = map("cleanup.policy=compact,delete min.insync.replicas=2 retention.ms=-1");
+    assert_eq!(primary::remembered(&standby), expected);
+    assert_eq!(marks::of_primary(&source, true), "retention.bytes,retention.ms,primary");
     for (settings, had_own_policy) in [
         ("cleanup.policy=compact odeon.mirror.overrides=cleanup.policy", false),
         ("odeon.mirror.overrides=retention.ms,was.compacted", false),
         ("cleanup.policy=compact", true),
     ] {
-        let mark = mark_overrides(&copy("a", "copying", settings), &map(""), had_own_policy);
-        assert!(matches!(mark, Some(ConfigChange::Set(_, list)) if list == "was.compacted"));
+        let mark = marks::of_standby(
+            &Side::default(),
+            &copy("a", "copying", settings),
+            &map(""),
+            had_own_policy,
+        );
+        assert_eq!(mark, "was.compacted,standby");
     }
 
     assert_eq!(mirror::join_error("a", "b"), "a. Remedy: b");
     assert_eq!(mirror::split_error("a. Remedy: b"), ("a", "b"));
     assert_eq!(mirror::split_error("a").0, "a");
+}
+
+#[test]
+fn the_roles_stay_the_same_over_round_trips_with_and_without_marks() {
+    for (first, second) in [("primary", "standby"), ("", "")] {
+        let standby = |state| copy("a", state, &format!("odeon.mirror.overrides={second}"));
+        let primary = |state: &str| {
+            let source = format!("odeon.mirror.source=b/{}", Uuid([2; 16]));
+            side(
+                1,
+                &format!("odeon.mirror.state={state} {source} odeon.mirror.overrides={first}"),
+                "",
+            )
+        };
+        assert_eq!(Role::of(&standby("promoted"), &side(1, "", "")), Role::Primary);
+        for state in ["copying", "promoted"] {
+            assert_eq!(Role::of(&standby("promoted"), &primary(state)), Role::Primary);
+            assert_eq!(Role::of(&primary("promoted"), &standby(state)), Role::Standby);
+            assert_eq!(Role::of(&side(1, "", ""), &standby(state)), Role::Standby);
+        }
+    }
+}
+
+#[test]
+fn a_primary_gets_only_deliberate_changes_that_remove_nothing_and_the_others_are_named() {
+    let ours = side(1, "", "retention.ms=50 segment.ms=50 cleanup.policy=delete");
+    for (mark, own, taken, named) in [
+        ("standby,given.retention.ms=90", "retention.ms=90", false, false),
+        ("standby,given.retention.ms=9", "retention.ms=-1", true, false),
+        ("standby,given.segment.ms=9", "segment.ms=9", false, false),
+        ("standby", "segment.ms=9", true, false),
+        ("standby", "retention.ms=9", false, true),
+        ("standby", "cleanup.policy=compact", false, true),
+        ("retention.ms", "retention.ms=90", false, true),
+        ("", "retention.ms=90", true, false),
+        ("", "segment.ms=9", false, true),
+    ] {
+        let standby = copy("a", "promoted", &format!("{own} odeon.mirror.overrides={mark}"));
+        let desired = primary::desired(&standby, &ours, &map(""));
+        assert_eq!(desired.settings, map(if taken { own } else { "" }), "{mark} {own}");
+        assert_eq!(desired.ignored.len(), usize::from(named), "{mark} {own}");
+    }
 }
 
 const KEYS: [&str; 5] =
@@ -208,6 +266,15 @@ fn any_side() -> impl Strategy<Value = (Side, ConfigMap)> {
 }
 
 proptest! {
+    #[test]
+    fn any_given_value_is_read_back_and_adds_no_entry(value in "(primary|[a-z=,.é]){0,12}") {
+        let (none, given) = (Side::default(), ConfigMap::from([("key".to_owned(), value)]));
+        let mark = marks::of_standby(&none, &none, &given, false);
+        let own = ConfigMap::from([(mirror::OVERRIDES.to_owned(), mark)]);
+        prop_assert_eq!(marks::values(&own, marks::GIVEN), given);
+        prop_assert_eq!(Role::marked(&own), Some(Role::Standby));
+    }
+
     #[test]
     fn a_sample_finds_a_gap_and_never_passes_the_last_one(kept in any::<[bool; 12]>()) {
         let (mut batches, mut end) = (Vec::new(), 0);

@@ -134,6 +134,14 @@ impl Registry {
     /// The inner error is the controller's rejection.
     pub(super) async fn create_topic(&self) -> Result<Result<(), String>, String> {
         let node = &self.0.node;
+        if node.image.get().is_reserved_for_copy(NAME) {
+            // A new topic would give out the ids of the copy's schemas again.
+            return Ok(Err(format!(
+                "{NAME} is reserved for a mirror's fresh copy. If none is coming, run `odeon topic alter {} --unset \
+                 {NAME}`",
+                odeon_model::mirror::RESERVED
+            )));
+        }
         let replication_factor = node.config.offsets.topic_replication_factor;
         let min_insync = if replication_factor >= 3 { "2" } else { "1" };
         let configs =

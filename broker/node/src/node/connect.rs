@@ -39,6 +39,8 @@ pub struct ConnectOptions {
     pub rest: Rest,
     /// Where the schema registry listens.
     pub registry: Rest,
+    /// Whether the worker and the cleanup of logs are idle until a failback.
+    pub awaits_failback: bool,
 }
 
 /// A worker's validated configuration and its open socket, before the node starts.
@@ -272,6 +274,10 @@ impl Host for NodeHost {
             }
             std::future::pending().await
         })
+    }
+
+    fn awaits_failback(&self) -> bool {
+        self.gateway.upgrade().is_some_and(|gateway| gateway.node.failback.is_waiting())
     }
 
     fn exited_workers(&self) -> BoxStream<'static, String> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_actors::broker::BrokerStatus;
+use odeon_actors::failback_wait::FailbackWait;
 use odeon_actors::node::NodeHandle;
 use odeon_actors::tiering::{RemoteStorage, SharedStore};
 use odeon_gateway::Listening;
@@ -35,7 +36,7 @@ pub(super) async fn run(
     (seams, store): (Seams, Option<SharedStore>),
     mut bound: Vec<Bound>,
     console: Option<Listening>,
-    connect: Option<connect::Prepared>,
+    (connect, awaits_failback): (Option<connect::Prepared>, bool),
     sasl: sasl::Prepared,
     actors: Vec<Definition>,
 ) -> Result<Node, NodeError> {
@@ -66,6 +67,10 @@ pub(super) async fn run(
         health: Arc::new(health),
         routing: Arc::default(),
         stalls: start.stalls.clone(),
+        failback: match awaits_failback && start.config.roles.broker {
+            true => FailbackWait::begin(&start.stalls),
+            false => FailbackWait::default(),
+        },
         scrub_progress: Arc::new(odeon_kernel::View::new(Default::default())),
         tiering: start.tiering.clone(),
         bound,

@@ -54,7 +54,16 @@ impl Node {
     ) -> Result<Self, NodeError> {
         supported::check_supported(&options.config, &options.mesh)?;
         let sasl = sasl::prepare(&options.config, None, seams.blocking).await?;
-        super::start::run(options, (seams, store), Vec::new(), None, None, sasl, Vec::new()).await
+        super::start::run(
+            options,
+            (seams, store),
+            Vec::new(),
+            None,
+            (None, false),
+            sasl,
+            Vec::new(),
+        )
+        .await
     }
 }
 

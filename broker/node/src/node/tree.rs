@@ -11,6 +11,7 @@ use odeon_actors::controller::{
     self, ClusterController, ControllerArguments, ControllerHandle, ControllerLink,
 };
 use odeon_actors::coordinators::Coordinators;
+use odeon_actors::failback_wait::FailbackWait;
 use odeon_actors::limits::Limits;
 use odeon_actors::mover::{Mover, MoverArguments};
 use odeon_actors::node::{NodeHandle, NodeParts};
@@ -76,6 +77,7 @@ pub(super) struct TreeArguments {
     pub(super) health: Arc<Health>,
     pub(super) routing: Arc<RoutingTable>,
     pub(super) stalls: Stalls,
+    pub(super) failback: FailbackWait,
     pub(super) scrub_progress: Arc<View<odeon_actors::storage::ScrubProgress>>,
     pub(super) tiering: Option<RemoteStorage>,
     pub(super) bound: Vec<Bound>,
@@ -198,6 +200,7 @@ fn node_handle(parts: &TreeArguments, supervisor: &SupervisorHandle) -> NodeHand
         actors: Arc::default(),
         limits,
         stalls: parts.stalls.clone(),
+        failback: parts.failback.clone(),
         scrub_progress: parts.scrub_progress.watch(),
         balancer: Arc::new(View::new(Default::default())),
     })
@@ -257,6 +260,7 @@ fn broker_arguments(
         rejection: None,
     }));
     BrokerArguments {
+        failback: parts.failback.clone(),
         data: tokio::runtime::Handle::current(),
         node_id: parts.config.node_id,
         cluster_id: parts.cluster_id.clone(),

@@ -18,13 +18,16 @@ use crate::cli::{Failure, output};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-const AFTER_FAILOVER: [&str; 6] = [
-    "Records within the lag are lost. Consumers and source connectors resume at earlier positions, and repeat work.",
-    "A stopped topic lacks what applications wrote to it later, and they may not repeat that work.",
+const AFTER_FAILOVER: [&str; 9] = [
+    "Records within the lag are lost. Consumers and source connectors resume at their copied positions.",
+    "They repeat work. A group that was not copied yet starts where its auto.offset.reset says.",
+    "A copied group reads from the start of each partition in which it had committed no offset.",
+    "Work is not repeated if its output went to a stopped topic, or its input is gone, as from a replication slot.",
     "A transaction can be committed in one partition and aborted in another.",
     "Exactly-once applications may count twice. Delete the state directories of Kafka Streams before starting it.",
     "Durable actors and odeon-streams stop if their state is torn. Start them, then run `odeon actor accept NAME`.",
     "Keep applications away from the source if it returns.",
+    "To go back to an Odeon source, start it with `odeon start --await-failback`, and run `odeon mirror failback`.",
 ];
 
 impl From<PartArgs> for Part {

@@ -9,7 +9,7 @@ use odeon_console::{ConsoleState, MirrorMetrics, serve_mirror_metrics};
 use odeon_gateway::Listening;
 use odeon_kernel::supervisor::RootExit;
 use odeon_kernel::{Clock, SystemClock, locks};
-use odeon_mirror::RunningMirror;
+use odeon_mirror::{Mirror, RunningMirror};
 use odeon_model::mirror::MirrorReport;
 use serde_json::json;
 
@@ -31,15 +31,27 @@ type SharedMetrics = Arc<Mutex<MirrorMetrics>>;
 pub(super) async fn run(args: RunArgs) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
     let metrics = SharedMetrics::default();
-    let (mut running, _server) = tokio::select! {
-        biased;
-        _ = interrupts.next() => return Ok(()),
-        started = Box::pin(start(&args, &metrics)) => started?,
-    };
-    let signal = tokio::select! {
-        biased;
-        signal = interrupts.next() => signal,
-        ended = watch(&mut running, &metrics, args.json) => return ended,
+    let mut settings = Settings::read(&args.mirror)?;
+    settings.config.take_over = args.take_over;
+    let (address, _server) = match &args.metrics {
+        Some(address) => Some(serve(address, &metrics).await?),
+        None => None,
+    }
+    .unzip();
+    let (running, signal) = loop {
+        let (mirror, mut running) = tokio::select! {
+            biased;
+            _ = interrupts.next() => return Ok(()),
+            started = Box::pin(start(&settings, &metrics, address, args.json)) => started?,
+        };
+        tokio::select! {
+            biased;
+            signal = interrupts.next() => break (running, signal),
+            ended = watch(&mut running, &metrics, args.json) => return ended,
+            () = Box::pin(mirror.target_rebuilt()) => {}
+        }
+        tracing::warn!("the target is a new, empty cluster, so the copier starts over");
+        running.supervisor.shutdown().await;
     };
     tracing::info!(signal, "stopping the copier; a second signal aborts");
     tokio::select! {
@@ -50,20 +62,15 @@ pub(super) async fn run(args: RunArgs) -> Result<(), Failure> {
 }
 
 async fn start(
-    args: &RunArgs,
+    settings: &Settings,
     metrics: &SharedMetrics,
-) -> Result<(RunningMirror, Option<ConsoleState>), Failure> {
-    let mut settings = Settings::read(&args.mirror)?;
-    settings.config.take_over = args.take_over;
-    let mirror = settings.mirror().await?;
-    let (address, server) = match &args.metrics {
-        Some(address) => Some(serve(address, metrics).await?),
-        None => None,
-    }
-    .unzip();
+    address: Option<SocketAddr>,
+    as_json: bool,
+) -> Result<(Mirror, RunningMirror), Failure> {
+    let mirror = Box::pin(super::waiting::connect(settings, metrics)).await?;
     let running = mirror.run().await?;
     let (source, target) = (mirror.source_id(), mirror.target().id());
-    if args.json {
+    if as_json {
         output::json(
             &json!({"source": source, "target": target, "metrics": address, "pid": std::process::id()}),
         )?;
@@ -75,7 +82,7 @@ async fn start(
             output::line(&format!("  metrics    http://{address}/metrics"))?;
         }
     }
-    Ok((running, server))
+    Ok((mirror, running))
 }
 
 async fn serve(

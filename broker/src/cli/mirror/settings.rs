@@ -65,6 +65,11 @@ impl Settings {
         })
     }
 
+    /// The configurations of the source's client and of the target's.
+    pub(super) fn clients(&self) -> (Option<&ClientConfig>, &ClientConfig) {
+        (self.source.as_ref(), &self.target)
+    }
+
     pub(super) fn has_source(&self) -> bool {
         self.source.is_some()
     }
@@ -90,6 +95,11 @@ impl Settings {
         })?;
         Ok(Box::pin(Mirror::new(source, target, self.config.clone())).await?)
     }
+}
+
+/// The value of `source.bootstrap.servers`.
+pub(super) fn source_address(args: &MirrorArgs) -> Result<Option<String>, Failure> {
+    Ok(properties(args)?.remove(&format!("{SOURCE}{BOOTSTRAP}")))
 }
 
 fn properties(args: &MirrorArgs) -> Result<ConfigMap, Failure> {

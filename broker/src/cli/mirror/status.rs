@@ -137,7 +137,8 @@ pub(super) fn first(limit: usize, lines: impl IntoIterator<Item = String>) -> Ve
 fn print(status: &Status, limit: usize) -> Result<(), Failure> {
     let now_ms = SystemClock::new().now_ms();
     let age = |time_ms: i64| now_ms.saturating_sub(time_ms).max(0) / 1000;
-    for report in &status.copiers {
+    // A copier that has never reached its source has only a problem to show.
+    for report in status.copiers.iter().filter(|one| !one.source_cluster_id.is_empty()) {
         let mut lines = vec![progress(report)];
         lines.extend(
             report.last_round_ms.map(|time_ms| format!("the positions are {} s old", age(time_ms))),

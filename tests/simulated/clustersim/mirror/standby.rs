@@ -25,7 +25,7 @@ use crate::clustersim::setup::SETTINGS;
 use crate::clustersim::topics::{COMPACTED, Safety, TIERED, Topic};
 use crate::mirrorsim::{HandOver, Pair, builder};
 
-mod checks;
+pub(super) mod checks;
 
 const SECOND: Duration = Duration::from_secs(1);
 const PLAIN: [&str; 2] = ["orders", "events"];

@@ -11,6 +11,11 @@ use odeon_tests::damage::Backup;
 use super::*;
 use crate::clustersim::commands::Command;
 
+mod groups;
+mod rules;
+
+mod topics;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 async fn run(cluster: &TestCluster, line: &str) {

@@ -204,6 +204,24 @@ fn a_held_topic_is_copied_only_up_to_the_requested_end() {
     assert!(world.flow.remove_reached(&mut [(TopicPartition::new("c", 0), 0)].into()).is_err());
 }
 
+#[test]
+fn positions_in_a_topic_of_any_name_wait_for_a_request_and_for_its_records() {
+    let mut world = copied(compacted);
+    let mut position = BatchBuilder::new().base_offset(4);
+    position.push(0, Some(&br#"["notes",{"file":"a"}]"#[..]), Some(&b"{}"[..]), &[]).unwrap();
+    world.source("a").push(position.build().unwrap().into());
+    world.settle();
+    assert!(world.flow.summarize(world.now).position_topics.iter().eq(["a"]));
+    world.source("b").push(batch(4..5, b"line"));
+    let mut ends = ["a", "b"].map(|name| (TopicPartition::new(name, 0), 5)).into();
+    for expected in [4, 5] {
+        world.flow.remove_reached(&mut ends).unwrap();
+        world.flow.raise_limits(&ends);
+        world.settle();
+        assert_eq!((world.copy("a").end, world.copy("b").end), (expected, 5));
+    }
+}
+
 /// A world whose source has 500 records of about 1 KB.
 fn backlog() -> World {
     let mut world = World::new(1, &["a"], |_| {});

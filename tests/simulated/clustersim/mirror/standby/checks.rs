@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use odeon_client::Client;
 use odeon_kernel::Clock;
-use odeon_mirror::Mirror;
 use odeon_mirror::status::Status;
+use odeon_mirror::{Mirror, MirrorConfig};
 use odeon_model::mirror::MirrorProblem;
 use odeon_records::RecordView;
 use odeon_tests::TestCluster;
@@ -14,22 +14,32 @@ use odeon_tests::cluster::committed_records;
 use super::{COMPACTED, PLAIN, SECOND, Standby, TRANSACTIONAL};
 use crate::client_machine::observer;
 use crate::clustersim::commands::health;
-use crate::mirrorsim::RECOVERY;
+use crate::mirrorsim::{Pair, RECOVERY};
 
 type Place = (&'static str, i32);
 
-async fn start(cluster: &TestCluster, (topic, index): Place) -> Option<(i32, i64)> {
+async fn start(cluster: &TestCluster, (topic, index): (&str, i32)) -> Option<(i32, i64)> {
     let leader = Some(cluster.leader_of(topic, index)?.0).filter(|id| *id > 0)?;
     let start = cluster.client("checker").offset(leader, topic, index, -2).await;
     Some((leader, start.ok()?))
 }
 
 /// Returns a partition's log start and its committed records, unless a request fails.
-async fn read(cluster: &TestCluster, place: Place) -> Option<(i64, BTreeMap<i64, RecordView>)> {
+pub async fn read(
+    cluster: &TestCluster,
+    place: (&str, i32),
+) -> Option<(i64, BTreeMap<i64, RecordView>)> {
     let (leader, start) = start(cluster, place).await?;
     let mut client = cluster.client("checker");
     let (records, is_whole) = committed_records(&mut client, leader, place, start).await?;
     is_whole.then(|| (start, records.into_iter().map(|one| (one.offset, one)).collect()))
+}
+
+pub async fn status(pair: &Pair, config: &MirrorConfig) -> Option<Status> {
+    let source = Client::with_config(observer(&pair.source)).await.ok()?;
+    let target = Client::with_config(observer(&pair.target)).await.ok()?;
+    let mirror = Mirror::new(source, target, config.clone()).await.ok()?;
+    Status::of_mirror(&mirror).await.ok()
 }
 
 impl Standby {
@@ -47,16 +57,9 @@ impl Standby {
         self.pair.source.ids().count() > 1
     }
 
-    async fn status(&self) -> Option<Status> {
-        let source = Client::with_config(observer(&self.pair.source)).await.ok()?;
-        let target = Client::with_config(observer(&self.pair.target)).await.ok()?;
-        let mirror = Mirror::new(source, target, self.config.clone()).await.ok()?;
-        Status::of_mirror(&mirror).await.ok()
-    }
-
     /// Compares the clusters if `status` has no problem and no lag. Otherwise returns its problems.
     pub(super) async fn check_status(&self) -> Option<Vec<MirrorProblem>> {
-        let status = Box::pin(self.status()).await.unwrap_or_default();
+        let status = Box::pin(status(&self.pair, &self.config)).await.unwrap_or_default();
         let is_clear = status.problems.is_empty() && status.lag() == Some(0);
         (!is_clear || Box::pin(self.compare()).await.is_none()).then_some(status.problems)
     }

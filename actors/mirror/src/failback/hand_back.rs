@@ -1,0 +1,223 @@
+//! Waits until the primary has caught up and the applications have left, holds the standby, and promotes the primary.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use odeon_client::{ClientError, GroupMember};
+use odeon_model::mirror::{self, MirrorSource, MirrorState};
+
+use self::watch::{Next, Observation, Watch};
+use super::execution::{Execution, end_transactions};
+use super::states::{Both, State};
+use super::survey::Survey;
+use super::{Failback, HELD, Step, lines};
+use crate::comparison::Comparison;
+use crate::positions::groups::{Groups, state_change};
+use crate::positions::requests::{Changes, TOPIC, alter};
+use crate::promote::{Part, Promotion, promote_fenced};
+use crate::topics::outdated_settings;
+use crate::{Mirror, MirrorError, MirroredTopic, RunningMirror};
+
+mod watch;
+
+const POLL: Duration = Duration::from_millis(500);
+/// How long a problem may last without progress. A copier finds new topics and settings within half of it.
+const STALL: Duration = Duration::from_secs(60);
+/// How long a broker's metadata may still show a problem that is solved.
+const SETTLE: Duration = Duration::from_secs(5);
+
+impl Execution<'_> {
+    /// Returns the obstacles if it gives up. The standby then works as before.
+    pub(super) async fn wait_for_applications(
+        &self,
+        running: &RunningMirror,
+    ) -> Result<Vec<String>, MirrorError> {
+        let clock = self.back.clock();
+        let (mut watch, mut shown) =
+            (Watch::new(clock.monotonic(), self.options.wait), String::new());
+        loop {
+            let (survey, back) = self.survey().await?;
+            let seen = match Box::pin(observe(&survey, &back, running)).await {
+                Err(MirrorError::Client(error)) if error.is_retriable() => {
+                    Observation { problems: vec![error.to_string()], ..Observation::default() }
+                }
+                seen => seen?,
+            };
+            match watch.next(seen, clock.monotonic()) {
+                Next::Wait(_, detail) if detail == shown => {}
+                Next::Wait(step, detail) => {
+                    (self.report)(step, &detail);
+                    shown = detail;
+                }
+                Next::StopConnectors => {
+                    (self.report)(Step::Move, "stopping the standby's connectors");
+                    Box::pin(self.hold(survey.those(Both::is_control))).await?;
+                }
+                Next::Promote => return Ok(Vec::new()),
+                Next::GiveUp(mut obstacles) => {
+                    obstacles.extend(lines(&running.report().problems));
+                    let held =
+                        survey.those(|one| one.is_pending() && one.standby.state == State::Held);
+                    self.lease.check().await?;
+                    self.change(&held, |_| vec![state_change(MirrorState::Sealed)]).await?;
+                    let release =
+                        vec![state_change(MirrorState::Promoted), (mirror::ERROR.to_owned(), None)];
+                    self.change(&held, |_| release.clone()).await?;
+                    return Ok(obstacles);
+                }
+            }
+            clock.sleep(POLL).await;
+        }
+    }
+
+    /// Changes the settings of the standby's topics.
+    async fn change(
+        &self,
+        topics: &[&Both],
+        changes: impl Fn(&Both) -> Changes,
+    ) -> Result<(), ClientError> {
+        let changes = Vec::from_iter(topics.iter().map(|one| (one.name.clone(), changes(one))));
+        alter(&self.back.source, TOPIC, &changes).await
+    }
+
+    /// Holds those of the standby's `topics` that the primary copies, and returns them once all their leaders agree.
+    async fn hold(&self, mut topics: Vec<&Both>) -> Result<Vec<MirroredTopic>, MirrorError> {
+        topics.retain(|one| {
+            one.returns()
+                && one.primary.state == State::Copy
+                && one.primary.followed == Some(one.standby.id)
+        });
+        let source = |one: &Both| MirrorSource {
+            cluster_id: self.forward.source.id.clone(),
+            topic_id: one.primary.id,
+        };
+        let held = Vec::from_iter(topics.iter().map(|one| MirroredTopic {
+            name: one.name.clone(),
+            partition_count: one.standby.partition_count,
+            state: MirrorState::Copying,
+            source: source(one),
+            error: None,
+        }));
+        self.lease.check().await?;
+        // The controller lets a promoted topic follow the same source again only in two steps.
+        let mut promoted = topics.clone();
+        promoted.retain(|one| one.standby.state == State::Promoted);
+        self.change(&promoted, |_| vec![(mirror::STATE.to_owned(), None)]).await?;
+        let marks = |one: &Both| {
+            vec![
+                state_change(MirrorState::Copying),
+                (mirror::SOURCE.to_owned(), Some(source(one).to_string())),
+                (mirror::ERROR.to_owned(), Some(HELD.to_owned())),
+                (mirror::COMPLETE_MS.to_owned(), Some(self.back.clock().now_ms().to_string())),
+            ]
+        };
+        self.change(&topics, marks).await?;
+        self.forward.target.probe(&held).await?;
+        Ok(held)
+    }
+
+    /// Adds the obstacles to `result` if it gives up.
+    pub(super) async fn promote(&self, result: &mut Failback) -> Result<(), MirrorError> {
+        (self.report)(Step::Promote, "making the standby read-only, and copying its last records");
+        let clock = self.back.clock();
+        let started = clock.monotonic();
+        loop {
+            let attempt = Box::pin(self.promote_once()).await;
+            let elapsed = clock.monotonic().saturating_sub(started);
+            match attempt {
+                Ok(promotion) if promotion.obstacles.is_empty() => {
+                    result.sealed = Some(elapsed);
+                    result.notes.extend(promotion.notes);
+                    result.notes.extend(promotion.missing.at_primary());
+                    return Ok(());
+                }
+                Ok(promotion) if elapsed > if promotion.is_blocked { SETTLE } else { STALL } => {
+                    result.obstacles = promotion.obstacles;
+                    let state = "the standby is read-only; run the command again, or `odeon mirror failover` at the \
+                                 standby to continue there";
+                    result.obstacles.push(state.to_owned());
+                    return Ok(());
+                }
+                Ok(promotion) => (self.report)(Step::Promote, &promotion.obstacles[0]),
+                Err(MirrorError::Client(error)) if error.is_retriable() && elapsed < STALL => {}
+                Err(error) => return Err(error),
+            }
+            clock.sleep(POLL).await;
+        }
+    }
+
+    async fn promote_once(&self) -> Result<Promotion, MirrorError> {
+        let (survey, back) = self.survey().await?;
+        let pending = survey.those(Both::is_pending);
+        let held = Box::pin(self.hold(pending.clone())).await?;
+        let partitions = Vec::from_iter(held.iter().flat_map(MirroredTopic::partitions));
+        Box::pin(end_transactions(&back.source, &partitions)).await?;
+        let fenced = BTreeSet::from_iter(partitions);
+        let mut promotion = Box::pin(promote_fenced(&back, &fenced)).await?;
+        // `--accept topic` lets a promotion leave a topic out.
+        let left = pending.iter().filter(|one| promotion.topics.binary_search(&one.name).is_err());
+        promotion.obstacles.extend(left.map(|one| format!("topic '{}' is not copied", one.name)));
+        Ok(promotion)
+    }
+}
+
+/// Compares the clusters as the promotion will, and claims the standby's new groups before their members move.
+async fn observe(
+    survey: &Survey,
+    back: &Mirror,
+    running: &RunningMirror,
+) -> Result<Observation, MirrorError> {
+    let (groups, all) = (Groups::new(back), Part::default());
+    let mut found = Box::pin(Comparison::read(back, &groups, &all, false)).await?;
+    groups.claim(&found.groups).await?;
+    let missing = Box::pin(found.check_omissions(back)).await?.at_primary();
+    for outdated in outdated_settings(back, &found.topics).await? {
+        found.findings.add_for_topic("settings", outdated);
+    }
+    for (topic, mismatch) in &found.mismatches {
+        found.findings.problems.push(mismatch.problem(topic));
+        found.findings.is_blocked |= !mismatch.is_transient();
+    }
+    let used = found.groups.iter().filter(|one| one.source.listed.has_members);
+    let groups = Vec::from_iter(used.map(|one| one.source.id.clone()));
+    // The promotion copies the rest of the position topics, which an open transaction holds back.
+    let positions = running.progress.position_topics();
+    found.at_target.ends.retain(|one, _| !positions.contains(&*one.topic));
+    let application = Box::pin(first_application(back, &groups)).await;
+    Ok(Observation {
+        application,
+        problems: lines(&found.findings.problems),
+        is_blocked: found.findings.is_blocked,
+        missing,
+        groups,
+        has_connectors: survey
+            .topics
+            .iter()
+            .any(|one| one.is_control() && one.standby.is_writable()),
+        standby: found.at_source.ends,
+        primary: found.at_target.ends,
+    })
+}
+
+/// A sink connector shows by its default group id or client id. Any other group must leave by itself.
+async fn first_application(back: &Mirror, groups: &[String]) -> Option<String> {
+    let is_task = |member: &GroupMember| member.client_id.starts_with("connector-consumer-");
+    for id in groups {
+        if !id.starts_with("connect-") {
+            let group = back.source.admin().describe_group(id).await;
+            if !group.is_ok_and(|group| group.members.iter().all(is_task)) {
+                return Some(id.clone());
+            }
+        }
+    }
+    None
+}
+
+impl crate::status::Missing {
+    fn at_primary(&self) -> Vec<String> {
+        let users = self.users.iter().map(|user| format!("the primary lacks the user '{user}'"));
+        let acls = self.acls.iter().map(|acl| format!("the primary lacks the ACL {acl}"));
+        let quotas = self.quotas.iter().map(|quota| format!("the primary lacks the quota {quota}"));
+        users.chain(acls).chain(quotas).collect()
+    }
+}
