@@ -90,16 +90,17 @@ impl Cluster {
         node.exit(READY_LIMIT).unwrap().success()
     }
 
+    fn health(&self, id: i32) -> std::io::Result<String> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.ports[&id][1]))?;
+        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+        stream.write_all(b"GET /health HTTP/1.0\r\n\r\n")?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).map(|_| response)
+    }
+
     /// Waits until `/health` has this status and contains `text`.
     fn until_health(&self, id: i32, status: u16, text: &str) {
-        let get = || -> std::io::Result<String> {
-            let mut stream = TcpStream::connect(("127.0.0.1", self.ports[&id][1]))?;
-            stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-            stream.write_all(b"GET /health HTTP/1.0\r\n\r\n")?;
-            let mut response = String::new();
-            stream.read_to_string(&mut response).map(|_| response)
-        };
-        until(|| match get() {
+        until(|| match self.health(id) {
             Ok(response)
                 if response.contains(&format!(" {status} ")) && response.contains(text) =>
             {
@@ -206,10 +207,23 @@ fn voters_that_lost_their_state_rejoin_and_all_nodes_stop_together_quickly() {
         odeon_tests::process::send_signal(child.id(), "TERM");
     }
     for id in ALL {
-        assert!(cluster.exit(id));
+        assert!(cluster.exit(id), "{}", cluster.log(id));
         let log = cluster.log(id);
         assert!(!log.contains("stopping before partition leadership"), "{log}");
     }
+}
+
+#[test]
+fn a_node_is_not_ready_until_its_start_is_complete_and_then_stops_cleanly() {
+    let mut cluster = Cluster::new(1);
+    cluster.start(1, BOTH, &[1]);
+    // The last steps of a start take milliseconds, so a backoff would miss them.
+    let is_ready = || cluster.health(1).is_ok_and(|response| response.contains(" 200 "));
+    assert!(odeon_launcher::poll_every(Duration::from_millis(1), READY_LIMIT, is_ready));
+    let log = cluster.log(1);
+    assert!(log.contains("node is ready"), "{log}");
+    odeon_tests::process::send_signal(cluster.running[&1].id(), "TERM");
+    assert!(cluster.exit(1), "{}", cluster.log(1));
 }
 
 #[test]

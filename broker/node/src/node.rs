@@ -209,8 +209,7 @@ impl Node {
             seams.disk = Arc::new(MemoryDisk::new(seams.clock.clone(), capacity_bytes));
         }
         let seams = (seams, None);
-        let node = start::run(options, seams, bound, console, connect, sasl, actors).await?;
-        Box::pin(node.serve_registry(registry)).await
+        start::run(options, seams, bound, (console, registry), connect, sasl, actors).await
     }
 
     /// Starts a node without listeners, on the given disk, clock and runtime. Clients connect through

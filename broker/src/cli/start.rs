@@ -207,27 +207,27 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         memory_bytes: args.ephemeral.then_some(MEMORY_BYTES),
         ..NodeOptions::new(settings.config)
     };
-    let starting = Box::pin(async {
-        let started = Box::pin(start(options, connect, args.console.is_some())).await;
-        let node = started.map_err(|error| {
-            let is_image = environment.is_image || args.container;
-            permissions::explain(&error, &metadata_dir, &log_dirs, is_image)
-                .or_else(|| missing_secret(&error).filter(|_| is_image))
-                .unwrap_or_else(|| failed_start(error))
-        })?;
-        if let Err(failure) = Box::pin(topics::create(&node, &settings.topics)).await {
-            node.stop().await;
-            return Err(failure.prefix(topics::VARIABLE));
-        }
-        Ok(node)
-    });
+    let explain = |error| {
+        let is_image = environment.is_image || args.container;
+        permissions::explain(&error, &metadata_dir, &log_dirs, is_image)
+            .or_else(|| missing_secret(&error).filter(|_| is_image))
+            .unwrap_or_else(|| failed_start(error))
+    };
     let mut node = tokio::select! {
-        node = starting => node?,
+        node = Box::pin(start(options, connect, args.console.is_some())) => node.map_err(explain)?,
         signal = interrupts.next() => {
             tracing::info!(signal, "node stopped before it was ready");
             return Err(Failure::interrupted());
         }
     };
+    let created = tokio::select! {
+        created = Box::pin(topics::create(&node, &settings.topics)) => created,
+        signal = interrupts.next() => return Box::pin(stop(node, signal, interrupts)).await,
+    };
+    if let Err(failure) = created {
+        Box::pin(node.stop()).await;
+        return Err(failure.prefix(topics::VARIABLE));
+    }
     if reports_health {
         super::scripts::local_broker::record(&node);
         health_file::started(node.console());
@@ -249,6 +249,11 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         signal = interrupts.next() => signal,
         () = orphaned(parent), if args.ephemeral => "parent process exited",
     };
+    Box::pin(stop(node, signal, interrupts)).await
+}
+
+/// Shuts the node down cleanly, unless a second signal arrives.
+async fn stop(node: Node, signal: &str, mut interrupts: Interrupts) -> Result<(), Failure> {
     tracing::info!(signal, "stopping the node; a second signal aborts the shutdown");
     tokio::select! {
         _ = node.stop() => {

@@ -1,6 +1,7 @@
 //! Why a node cannot work, for `/health` and for the log.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -128,6 +129,8 @@ pub(super) struct Health {
     clock: SharedClock,
     /// How long the quorum may be without a leader before it counts as lost: the time for an election.
     grace: Duration,
+    /// Whether the start is complete. Its last steps follow the broker's unfencing.
+    is_started: AtomicBool,
     /// When this node last led the quorum.
     led_at: Mutex<Option<Duration>>,
     /// The addresses at which no node was found, and why.
@@ -150,12 +153,17 @@ impl Health {
             mesh: mesh.clone(),
             clock: clock.clone(),
             grace: timers.election_max * 2,
+            is_started: AtomicBool::new(false),
             led_at: Mutex::default(),
             unreachable: Mutex::default(),
             other_cluster: Mutex::default(),
             hung_dirs: HungDirs::new(Default::default()),
             probed_dirs: ProbedDirs::new(Default::default()),
         }
+    }
+
+    pub(super) fn set_started(&self) {
+        self.is_started.store(true, Ordering::Release);
     }
 
     pub(super) fn set_unreachable(&self, problems: BTreeMap<String, String>) {
@@ -191,7 +199,11 @@ impl Health {
             // session, a controller only by its links.
             let is_cut_off =
                 status.broker_epoch < 0 && !reaches_majority(&self.quorum, &*self.mesh);
-            return is_cut_off.then(|| self.quorum_problem());
+            if is_cut_off {
+                return Some(self.quorum_problem());
+            }
+            let is_starting = !self.is_started.load(Ordering::Acquire);
+            return is_starting.then(|| "completing the start".to_owned());
         }
         Some(if !reaches_majority(&self.quorum, &*self.mesh) {
             self.quorum_problem()

@@ -28,14 +28,14 @@ use super::mesh::{self, Joined, Membership};
 use super::open::{self, Bound, Opened};
 use super::tree::{self, RunningTree, TreeArguments};
 use super::{MeshSource, NEVER, Node, NodeError, NodeOptions, SystemRuntime};
-use super::{acls, connect, sasl, supported, tiering, tls};
+use super::{acls, connect, registry, sasl, supported, tiering, tls};
 
 /// Starts a node, and returns when it is ready.
 pub(super) async fn run(
     options: NodeOptions,
     (seams, store): (Seams, Option<SharedStore>),
     mut bound: Vec<Bound>,
-    console: Option<Listening>,
+    (console, registry): (Option<Listening>, registry::Port),
     (connect, awaits_failback): (Option<connect::Prepared>, bool),
     sasl: sasl::Prepared,
     actors: Vec<Definition>,
@@ -49,7 +49,7 @@ pub(super) async fn run(
     let logs = start.open_logs().await?;
     let opened = start.open_quorum(plan, &logs, &joined).await?;
     let timers = open::timers(&start.config);
-    let health = Health::new(&opened.quorum, &joined.mesh, &start.seams.clock, &timers);
+    let health = Arc::new(Health::new(&opened.quorum, &joined.mesh, &start.seams.clock, &timers));
     let first_users = sasl.first_users.clone();
     let tree = TreeArguments {
         config: start.config.clone(),
@@ -64,7 +64,7 @@ pub(super) async fn run(
         mesh: joined.mesh,
         cluster: joined.cluster,
         actors,
-        health: Arc::new(health),
+        health: health.clone(),
         routing: Arc::default(),
         stalls: start.stalls.clone(),
         failback: match awaits_failback && start.config.roles.broker {
@@ -83,6 +83,7 @@ pub(super) async fn run(
     };
     let node = Box::pin(start.start_actors(tree, connect, membership)).await?;
     node.record_directories().await;
+    let node = Box::pin(node.serve_registry(registry)).await?;
     sasl::report_first_users(&first_users, &node.handle.image.get());
     tracing::info!(
         node_id = node.handle.node_id,
@@ -90,6 +91,8 @@ pub(super) async fn run(
         elapsed_ms = (node.handle.clock.monotonic() - started).as_millis(),
         "node is ready"
     );
+    // Nothing may be awaited after this: a stop signal cancels the start, which is an unclean shutdown.
+    health.set_started();
     Ok(node)
 }
 

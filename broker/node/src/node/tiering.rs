@@ -58,7 +58,7 @@ impl Node {
             options,
             (seams, store),
             Vec::new(),
-            None,
+            (None, super::registry::Port::Off),
             (None, false),
             sasl,
             Vec::new(),
