@@ -215,13 +215,28 @@ def lose_primary(shop: Shop, primary: Odeon, standby: Odeon, copier: Program) ->
     copier.signal(signal.SIGCONT)
 
 
+def print_progress(command: Program) -> Repeating:
+    """Prints each line of progress with the seconds since the command's start."""
+    started, shown = time.monotonic(), 0
+
+    def print_new() -> None:
+        nonlocal shown
+        lines = command.log.read_text().split("\n")[:-1]
+        for each in (json.loads(line) for line in lines[shown:] if line.startswith("{")):
+            if "step" in each:
+                print(f"  {time.monotonic() - started:6.1f} s {each['step']}: {each['detail']}", flush=True)
+        shown = len(lines)
+
+    return Repeating(print_new, print_new, 0.1)
+
+
 def fail_back(site: Site, move=None) -> list[tuple[str, str]]:
     """Accepts what the dry run names, and returns each diverged topic with the topic that has its saved records."""
     site.run(typed(FAILBACK))
     plan = json.loads(site.run(f"{FAILBACK} --json").splitlines()[-1])
     assert plan["accept"] and all(name.startswith("diverged:") for name in plan["accept"]), plan
     command = site.start("failback", typed(f"{FAILBACK} --execute --accept diverged --json"))
-    cue = '"step":"move"'
+    progress, cue = print_progress(command), '"step":"move"'
     until(f"{command.log} has {cue}", lambda: command.process.poll() is not None or command.shows(cue), 600)
     assert command.shows(cue), command
     if move:
@@ -229,6 +244,7 @@ def fail_back(site: Site, move=None) -> list[tuple[str, str]]:
         assert "the source has a new topic" not in site.attempt(STATUS).stdout
         move()
     assert command.process.wait(300) == 0, command
+    progress.stop()
     result = json.loads([line for line in command.log.read_text().splitlines() if line.startswith("{")][-1])
     assert result["done"] and not result["obstacles"], result
     return [(each["topic"], each["saved_in"]) for each in result["topics"] if each["saved_in"]]
