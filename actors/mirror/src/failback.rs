@@ -13,12 +13,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_model::mirror::{FEATURE, MirrorProblem};
+use odeon_model::mirror::MirrorProblem;
 
 use self::execution::Execution;
 use self::lease::Lease;
 use self::survey::Survey;
 use crate::status::reports;
+use crate::topics::is_upgraded;
 use crate::{Mirror, MirrorConfig, MirrorError, Target, access};
 
 mod execution;
@@ -210,8 +211,7 @@ pub async fn failback(
 /// # Errors
 /// The source does not support mirroring.
 pub async fn reversed(mirror: &Mirror) -> Result<Mirror, MirrorError> {
-    let features = mirror.source.admin().features().await?;
-    if !features.iter().any(|one| one.name == FEATURE && one.level >= 2) {
+    if !is_upgraded(&mirror.source).await? {
         let cause = "the primary lacks odeon.mirror.version=2: a failback needs Odeon 0.1.3 or later, with the feature \
                      levels of `odeon cluster upgrade`; the way back to Kafka needs MirrorMaker 2";
         return Err(MirrorError::Rejected(cause.to_owned()));

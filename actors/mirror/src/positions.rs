@@ -34,6 +34,7 @@ pub(crate) mod groups;
 mod log_starts;
 pub(crate) mod mismatch;
 pub(crate) mod requests;
+pub(crate) mod transitions;
 
 use coordinators::Group;
 use deletion::Deletions;

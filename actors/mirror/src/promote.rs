@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::try_join;
 use odeon_client::{ClientError, Isolation, OffsetSpec};
 use odeon_kernel::clock::timeout;
 use odeon_model::TopicPartition;
@@ -145,6 +146,8 @@ struct Promoter<'a> {
     groups: Groups,
     /// The source's partitions that are known to be read-only, in a failback.
     fenced: Option<&'a BTreeSet<TopicPartition>>,
+    /// Whether the caller has just checked the omissions, so that the check after the seal is enough.
+    is_checked: bool,
 }
 
 /// Promotes a part of a mirror, or without `execute` only checks it. Whatever it does not promote returns to `copying`.
@@ -158,17 +161,18 @@ pub async fn promote(
     part: &Part,
     execute: bool,
 ) -> Result<Promotion, MirrorError> {
-    Box::pin(run(Promoter { mirror, part, groups: Groups::new(mirror), fenced: None }, execute))
-        .await
+    let groups = Groups::new(mirror);
+    Box::pin(run(Promoter { mirror, part, groups, fenced: None, is_checked: false }, execute)).await
 }
 
 /// Promotes a whole mirror, if all partitions of its source are `fenced`. They cannot grow, so it does not wait.
 pub(crate) async fn promote_fenced(
     mirror: &Mirror,
     fenced: &BTreeSet<TopicPartition>,
+    is_checked: bool,
 ) -> Result<Promotion, MirrorError> {
     let (part, groups) = (&Part::default(), Groups::new(mirror));
-    Box::pin(run(Promoter { mirror, part, groups, fenced: Some(fenced) }, true)).await
+    Box::pin(run(Promoter { mirror, part, groups, fenced: Some(fenced), is_checked }, true)).await
 }
 
 async fn run(promoter: Promoter<'_>, execute: bool) -> Result<Promotion, MirrorError> {
@@ -179,7 +183,10 @@ async fn run(promoter: Promoter<'_>, execute: bool) -> Result<Promotion, MirrorE
         Box::pin(promoter.rehearse(&first, &mut last)).await;
         return Ok(Promotion::of(&last, missing));
     }
-    let missing = Box::pin(first.check_omissions(mirror)).await?;
+    let missing = match promoter.is_checked {
+        true => Missing::default(),
+        false => Box::pin(first.check_omissions(mirror)).await?,
+    };
     if !first.findings.is_blocked {
         promoter.sleep_until(first.time + IDLE_BEFORE_SEALING).await;
         let ends = mirror.source_offsets(&first.partitions(), OffsetSpec::Latest).await?;
@@ -344,15 +351,15 @@ impl Promoter<'_> {
         if let Some(one) = partitions.iter().find(is_open) {
             found.findings.require(format!("{one} is new at the source"), "run the command again");
         }
-        let mut stable = mirror
-            .source
-            .offsets(&partitions, OffsetSpec::Latest, Isolation::ReadCommitted)
-            .await?;
+        let stable =
+            mirror.source.offsets(&partitions, OffsetSpec::Latest, Isolation::ReadCommitted);
+        let settings = outdated_settings(mirror, &found.topics);
+        let (mut stable, settings) = Box::pin(try_join(stable, settings)).await?;
         stable.retain(|one, offset| Some(&*offset) < ends.get(one));
         let open =
             ("has an open transaction at the source", "stop its producer, and wait until it ends");
         require_equal(&mut found.findings, ends, &stable, open);
-        for outdated in outdated_settings(mirror, &found.topics).await? {
+        for outdated in settings {
             found.findings.add_for_topic("settings", outdated);
         }
         for cause in self.wrong_names(&found) {

@@ -13,6 +13,9 @@ use odeon_model::ErrorCode;
 use odeon_model::mirror::{self, MirrorProblem, MirrorSource, MirrorState, PROMOTED_END};
 
 use crate::copier::{self, Assignments, Copier, Schemas};
+use crate::endpoint::Endpoint;
+use crate::positions::requests::TOPIC;
+use crate::positions::transitions::make_copies;
 use crate::progress::{Area, Progress, request_problem};
 use crate::promote::hand_over::REGISTRY_OWNER;
 use crate::{Mirror, MirrorError, MirroredTopic, SCHEMAS, problem};
@@ -157,9 +160,9 @@ pub(crate) fn withheld_settings(mirror: &Mirror, source: &Side, copy: &Side) -> 
     primary::desired(source, copy, &mirror.config.topic_configs).ignored
 }
 
-/// Whether the target accepts [`mirror::OVERRIDES`].
-async fn is_upgraded(mirror: &Mirror) -> Result<bool, ClientError> {
-    let features = mirror.target.endpoint.admin().features().await?;
+/// Whether the cluster accepts [`mirror::OVERRIDES`].
+pub(crate) async fn is_upgraded(cluster: &Endpoint) -> Result<bool, ClientError> {
+    let features = cluster.admin().features().await?;
     Ok(features.iter().any(|one| one.name == mirror::FEATURE && one.level >= 2))
 }
 
@@ -171,34 +174,36 @@ pub(crate) async fn follow(
     role: Role,
     complete_ms: i64,
     more: Vec<ConfigChange>,
+    is_upgraded: bool,
 ) -> Result<(), ClientError> {
-    use ConfigChange::{Append, Set, Subtract, Unset};
-    let key = |change: &ConfigChange| match change {
-        Set(key, _) | Unset(key) | Append(key, _) | Subtract(key, _) => key.clone(),
+    let entry = |change| match change {
+        ConfigChange::Set(key, value) => (key, Some(value)),
+        ConfigChange::Unset(key) => (key, None),
+        ConfigChange::Append(..) | ConfigChange::Subtract(..) => {
+            unreachable!("the mirror sets whole values")
+        }
     };
-    let (planner, admin) = (planner(mirror), mirror.target.endpoint.admin());
+    let planner = planner(mirror);
     let (desired, mark) = planner.settings(source, copy, role);
     // The settings by which the copy removes records arrive with the mark. The copier changes the others.
-    let mut changes = desired.changes(copy);
-    changes.retain(|change| match role {
-        Role::Primary => key(change) != plan::DELETE_RETENTION,
-        Role::Standby => mirror.config.topic_configs.contains_key(&key(change)),
+    let mut changes = BTreeMap::from_iter(desired.changes(copy).into_iter().map(entry));
+    changes.retain(|key, _| match role {
+        Role::Primary => key.as_str() != plan::DELETE_RETENTION,
+        Role::Standby => mirror.config.topic_configs.contains_key(key),
     });
-    changes.extend(planner.marks(source, complete_ms).map(|(key, value)| Set(key, value)));
-    if is_upgraded(mirror).await? {
-        changes.push(Set(mirror::OVERRIDES.to_owned(), mark));
+    changes.extend(planner.marks(source, complete_ms).map(|(key, value)| (key, Some(value))));
+    if is_upgraded {
+        changes.insert(mirror::OVERRIDES.to_owned(), Some(mark));
     }
     for key in [mirror::COMPACTED, mirror::ERROR, PROMOTED_END, REGISTRY_OWNER] {
-        changes.extend(copy.own.contains_key(key).then(|| Unset(key.to_owned())));
+        changes.extend(copy.own.contains_key(key).then(|| (key.to_owned(), None)));
     }
-    changes.retain(|change| more.iter().all(|other| key(other) != key(change)));
-    changes.extend(more);
-    if MirrorState::of(&copy.own) == Some(MirrorState::Promoted)
-        && MirrorSource::of(&copy.own) == Some(planner.source_of(source))
-    {
-        admin.alter_topic_configs(name, &[Unset(mirror::STATE.to_owned())]).await?;
-    }
-    admin.alter_topic_configs(name, &changes).await
+    changes.extend(more.into_iter().map(entry));
+    let is_promoted = MirrorState::of(&copy.own) == Some(MirrorState::Promoted)
+        && MirrorSource::of(&copy.own) == Some(planner.source_of(source));
+    let promoted = is_promoted.then_some(name);
+    let marks = [(name.to_owned(), Vec::from_iter(changes))];
+    Box::pin(make_copies(&mirror.target.endpoint, TOPIC, promoted.as_slice(), &marks)).await
 }
 
 impl<'a> Comparison<'a> {
@@ -389,7 +394,8 @@ impl<'a> Comparison<'a> {
     async fn take_over(&self, name: &str, source: &Side, copy: &Side) -> Result<(), MirrorError> {
         let complete_ms = Box::pin(take_over::check(self.mirror, name, source, copy)).await?;
         let role = Role::of(source, copy);
-        follow(self.mirror, name, (source, copy), role, complete_ms, Vec::new()).await?;
+        follow(self.mirror, name, (source, copy), role, complete_ms, Vec::new(), self.is_upgraded)
+            .await?;
         tracing::info!(topic = name, "the mirror took over a topic of the target");
         Ok(())
     }

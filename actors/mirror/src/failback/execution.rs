@@ -55,7 +55,7 @@ impl Execution<'_> {
                 result.obstacles = Box::pin(self.wait_for_applications(&running)).await?;
             }
             if result.obstacles.is_empty() {
-                Box::pin(self.promote(result)).await?;
+                Box::pin(self.promote(!is_late, result)).await?;
             }
         }
         if result.obstacles.is_empty() {
@@ -139,6 +139,7 @@ impl Execution<'_> {
         let keep_primary = self.options.keep_primary;
         let left =
             survey.those(|one| one.standby.state == State::Held || keep_primary && one.returns());
+        let is_upgraded = topics::is_upgraded(&forward.target.endpoint).await?;
         for batch in left.chunks(BATCH) {
             self.lease.check().await?;
             let names = Vec::from_iter(batch.iter().map(|one| &*one.name));
@@ -157,6 +158,7 @@ impl Execution<'_> {
                     Role::Standby,
                     complete_ms,
                     Vec::new(),
+                    is_upgraded,
                 ))
                 .await?;
             }

@@ -2,23 +2,28 @@
 //!
 //! Each appends a record to the primary's topic of reports, and stops when another record with that key follows it.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use odeon_client::state_reader::StateReader;
-use odeon_client::{ClientError, Record};
-use odeon_model::Offset;
+use odeon_client::state_reader::ends;
+use odeon_client::{ClientError, ConsumerConfig, Isolation, OffsetReset, Record, Start};
+use odeon_kernel::clock::timeout;
 use odeon_model::mirror::REPORT_TOPIC;
+use odeon_model::{ErrorCode, Offset, TopicPartition};
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, rejection};
 use crate::run::report_producer;
 use crate::{Mirror, MirrorError};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_millis(10);
 
 pub(super) struct Lease {
     primary: Endpoint,
     key: String,
     offset: Offset,
+    /// The first offset that no check has passed.
+    unread: AtomicI64,
 }
 
 impl Lease {
@@ -33,23 +38,42 @@ impl Lease {
             offset = producer.send(record.clone()).await?.offset;
         }
         primary.clock().sleep(2 * CHECK_INTERVAL).await;
-        Ok(Self { primary, key, offset })
+        Ok(Self { primary, key, offset, unread: AtomicI64::new(offset + 1) })
     }
 
     /// Fails if another failback has started since.
     pub(super) async fn check(&self) -> Result<(), MirrorError> {
-        let open = StateReader::open(&self.primary.client, REPORT_TOPIC, Duration::ZERO);
-        let mut reader = Box::pin(open).await?;
-        while !reader.is_at_end() {
-            for (record, _) in Box::pin(reader.poll(|_| Ok(()))).await? {
+        let limit = self.primary.client.config().api_timeout;
+        let read = timeout(&**self.primary.clock(), limit, Box::pin(self.has_successor())).await;
+        let late = |_| rejection(format!("read {REPORT_TOPIC}"), ErrorCode::RequestTimedOut, None);
+        if read.map_err(late)?? {
+            let cause = "another failback between these clusters has started, and continues this one's work";
+            return Err(MirrorError::Rejected(cause.to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn has_successor(&self) -> Result<bool, ClientError> {
+        let (client, partition) = (&self.primary.client, TopicPartition::new(REPORT_TOPIC, 0));
+        let start = self.unread.load(Ordering::Relaxed);
+        let end = ends(client, std::slice::from_ref(&partition)).await?[&partition];
+        let mut consumer = client.consumer(ConsumerConfig {
+            isolation: Isolation::ReadUncommitted,
+            max_wait: Duration::ZERO,
+            reset: OffsetReset::Earliest,
+            ..ConsumerConfig::default()
+        });
+        consumer.assign([(partition.clone(), Start::At(start))]);
+        while consumer.position(&partition).unwrap_or(start) < end {
+            for record in Box::pin(consumer.poll(POLL)).await? {
                 if record.offset > self.offset && record.key.as_deref() == Some(self.key.as_bytes())
                 {
-                    let cause = "another failback between these clusters has started, and continues this one's work";
-                    return Err(MirrorError::Rejected(cause.to_owned()));
+                    return Ok(true);
                 }
             }
         }
-        Ok(())
+        self.unread.store(end, Ordering::Relaxed);
+        Ok(false)
     }
 
     /// Ends when the lease is known to be lost. The steps report a primary that cannot be read.

@@ -100,7 +100,7 @@ pub(super) async fn fence(mirror: &Mirror, name: &str) -> Result<(), MirrorError
             ConfigChange::Set(mirror::ERROR.to_owned(), hold()),
             ConfigChange::Set(mirror::OVERRIDES.to_owned(), of_primary(&side, false)),
         ];
-        follow(mirror, name, (&source, &side), Role::Primary, 0, stop).boxed().await?;
+        follow(mirror, name, (&source, &side), Role::Primary, 0, stop, true).boxed().await?;
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ use odeon_model::{Offset, TopicId, TopicPartition};
 use crate::MirrorError;
 use crate::copier::tail::Comparison;
 use crate::endpoint::group;
+use crate::positions::transitions::{Release, release};
 use crate::target::abort_markers;
 use crate::topics::take_over::fork::compare;
 use crate::topics::take_over::log::{FETCH_BYTES, Log};
@@ -86,23 +87,12 @@ pub(super) async fn save(
     acls::copy(mirror, &original.name, &name).await?;
     original.create_like(&name, side.partition_count, settings).await?;
     let saved = Topic::wait_for(mirror, &name, &|_| true).await?;
-    let done = match MirrorState::of(&saved.side.own) {
-        Some(MirrorState::Copying) => {
-            transfer(logs, &saved, &ranges, report).await?;
-            abort_hanging(&saved).boxed().await?;
-            0
-        }
-        Some(MirrorState::Sealed) => 1,
-        Some(MirrorState::Promoted) | None => 2,
-    };
-    let state = |state: MirrorState| vec![(mirror::STATE.to_owned(), Some(state.to_string()))];
-    let unset = [mirror::STATE, mirror::SOURCE, mirror::ERROR].map(|key| (key.to_owned(), None));
-    for changes in [state(MirrorState::Sealed), state(MirrorState::Promoted), unset.to_vec()]
-        .into_iter()
-        .skip(done)
-    {
-        saved.alter(changes).await?;
+    let state = MirrorState::of(&saved.side.own);
+    if state == Some(MirrorState::Copying) {
+        transfer(logs, &saved, &ranges, report).await?;
+        abort_hanging(&saved).boxed().await?;
     }
+    release(&mirror.target.endpoint, &[name.as_str()], state, Release::Plain).await?;
     verify(logs, &saved, &ranges, report).await
 }
 

@@ -9,7 +9,8 @@ use odeon_model::mirror::{self, MirrorState};
 
 use super::coordinators::Coordinators;
 use super::groups::state_change;
-use super::requests::{GROUP, alter};
+use super::requests::GROUP;
+use super::transitions::make_copies;
 use crate::Mirror;
 
 /// The target's groups that [`fence`] changes.
@@ -57,14 +58,11 @@ pub(crate) async fn unfenced(mirror: &Mirror) -> Result<Unfenced, ClientError> {
 pub(crate) async fn fence(mirror: &Mirror) -> Result<Vec<String>, ClientError> {
     let groups = Box::pin(unfenced(mirror)).await?.groups;
     let source = (mirror::SOURCE.to_owned(), Some(mirror.source.id.clone()));
-    // The controller lets a promoted group follow the same source only after its state was unset.
-    let unset = vec![(mirror::STATE.to_owned(), None)];
     let mut promoted = mirror.target.groups(&mirror.config).await?;
     promoted.retain(|one| !one.state.is_read_only() && groups.binary_search(&one.id).is_ok());
-    let changes = Vec::from_iter(promoted.into_iter().map(|one| (one.id, unset.clone())));
-    alter(&mirror.target.endpoint, GROUP, &changes).await?;
+    let promoted = Vec::from_iter(promoted.iter().map(|one| &*one.id));
     let claim = vec![state_change(MirrorState::Copying), source];
     let changes = Vec::from_iter(groups.iter().map(|id| (id.clone(), claim.clone())));
-    alter(&mirror.target.endpoint, GROUP, &changes).await?;
+    make_copies(&mirror.target.endpoint, GROUP, &promoted, &changes).await?;
     Ok(groups)
 }

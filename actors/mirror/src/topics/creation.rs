@@ -33,7 +33,7 @@ impl Census {
         let endpoint = &mirror.target.endpoint;
         let (source, target) = (mirror.source.cluster().await?, endpoint.cluster().await?);
         let mut this = Self {
-            is_upgraded: is_upgraded(mirror).await?,
+            is_upgraded: is_upgraded(&mirror.target.endpoint).await?,
             nodes: target.brokers.len().try_into().unwrap_or(i16::MAX),
             ..Self::default()
         };

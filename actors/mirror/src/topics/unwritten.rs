@@ -17,6 +17,7 @@ use super::settings::is_chosen_locally;
 use super::{SHORT_INTERVAL, planner, survey};
 use crate::endpoint::LATEST;
 use crate::positions::requests::check;
+use crate::positions::transitions::{self, Release};
 use crate::promote::hand_over::REGISTRY_OWNER;
 use crate::target::partitions;
 use crate::{Mirror, MirroredTopic};
@@ -106,11 +107,8 @@ async fn release(mirror: &Mirror, name: &str) -> Result<(), ClientError> {
     for pair in survey::pairs(mirror, &[name]).await? {
         let copy = pair.copy?.filter(|copy| is_fenced(copy) && !copy.own.contains_key(ORIGIN));
         let Some(copy) = copy else { continue };
-        if MirrorState::of(&copy.own) != Some(MirrorState::Promoted) {
-            alter(mirror, name, &[set(STATE, MirrorState::Sealed.name())]).await?;
-            alter(mirror, name, &[set(STATE, MirrorState::Promoted.name())]).await?;
-        }
-        alter(mirror, name, &[STATE, SOURCE, ERROR].map(unset)).await?;
+        let state = MirrorState::of(&copy.own);
+        transitions::release(&mirror.target.endpoint, &[name], state, Release::Plain).await?;
     }
     Ok(())
 }

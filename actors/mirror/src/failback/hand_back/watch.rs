@@ -1,5 +1,6 @@
 //! Decides when the applications should move, and when they have left the standby. Pure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{SETTLE, STALL};
@@ -8,8 +9,13 @@ use crate::failback::Step;
 
 /// How long no topic may grow. A producer that writes later gets an error, so no record depends on this.
 const QUIET: Duration = Duration::from_secs(3);
-/// How long a Connect worker can take to notice its held control topic, stop its tasks, and commit their positions.
+/// How long a Connect worker can take to notice its held control topic, which it checks each second. After that, a sink
+/// has stopped once it has left its group. A source commits records and positions together, so it may be interrupted.
+const CONNECT_NOTICE: Duration = Duration::from_secs(2);
+/// The wait instead, while a group that is not copied has members. It may be a sink's before its first commit.
 const CONNECT_STOP: Duration = Duration::from_secs(6);
+/// How long a comparison without problems is reused. It is below [`QUIET`], so that one follows the last write.
+const REUSE: Duration = Duration::from_millis(1_500);
 /// The primary has caught up if it has the records that the standby had this long ago.
 /// It exceeds a round of positions, for which some topics wait.
 const NEAR: Duration = Duration::from_secs(7);
@@ -17,12 +23,16 @@ const NEAR: Duration = Duration::from_secs(7);
 /// The state of both clusters at one time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Observation {
+    /// Whether only the standby's members and ends are new, and the rest is from an earlier comparison.
+    pub(super) is_reused: bool,
     /// What would prevent a promotion.
     pub(super) problems: Vec<String>,
     pub(super) is_blocked: bool,
     /// The users and rules that the primary lacks.
     pub(super) missing: Vec<String>,
     /// The groups that have members at the standby.
+    pub(super) active: BTreeSet<String>,
+    /// Those of them that are copied.
     pub(super) groups: Vec<String>,
     /// The first of them that is not a sink connector's.
     pub(super) application: Option<String>,
@@ -49,8 +59,10 @@ pub(super) struct Watch {
     /// The standby's ends that the primary must reach next, and when they were last the newest known.
     goal: Option<(Offsets, Duration)>,
     last: Observation,
-    /// When the connectors will have stopped.
-    stopped: Duration,
+    /// When the control topics were held.
+    held: Option<Duration>,
+    /// When the next comparison is due.
+    due: Duration,
     /// When each of these was last seen.
     polled: Duration,
     progress: Duration,
@@ -62,6 +74,22 @@ pub(super) struct Watch {
 impl Watch {
     pub(super) fn new(now: Duration, wait: Option<Duration>) -> Self {
         Self { wait, polled: now, progress: now, unblocked: now, growth: now, ..Self::default() }
+    }
+
+    /// Whether only the applications and connectors are awaited.
+    pub(super) fn is_moving(&self) -> bool {
+        self.cued.is_some() && self.last.problems.is_empty()
+    }
+
+    /// The last observation, unless the clusters must be compared again.
+    pub(super) fn reusable(&self, now: Duration) -> Option<Observation> {
+        (self.is_moving() && now < self.due)
+            .then(|| Observation { is_reused: true, ..self.last.clone() })
+    }
+
+    /// Completes [`Next::StopConnectors`]. A comparison confirms the hold before [`CONNECT_NOTICE`] ends.
+    pub(super) fn note_hold(&mut self, now: Duration) {
+        (self.held, self.due, self.last.has_connectors) = (Some(now), now + REUSE, false);
     }
 
     pub(super) fn next(&mut self, seen: Observation, now: Duration) -> Next {
@@ -83,8 +111,8 @@ impl Watch {
         if !seen.is_blocked {
             self.unblocked = now;
         }
-        if self.last.has_connectors {
-            self.stopped = now + CONNECT_STOP;
+        if !seen.is_reused {
+            self.due = now + REUSE;
         }
         let mut ends = seen.standby.iter();
         if let Some((one, _)) = ends.find(|(one, end)| self.last.standby.get(*one) != Some(*end)) {
@@ -117,12 +145,14 @@ impl Watch {
             }
             return Next::Wait(Step::Move, cue);
         };
+        let delay = if seen.active.is_empty() { CONNECT_NOTICE } else { CONNECT_STOP };
+        let have_stopped = self.held.is_none_or(|held| now >= held + delay);
         let application = seen.application.as_ref();
         let cause = match (seen.problems.first(), application.or(seen.groups.first())) {
             (Some(problem), _) => problem.clone(),
             _ if seen.has_connectors && application.is_none() => return Next::StopConnectors,
             (_, Some(id)) => format!("group '{id}' has members at the standby"),
-            _ if now >= self.stopped.max(self.growth + QUIET) => return Next::Promote,
+            _ if have_stopped && now >= self.growth + QUIET => return Next::Promote,
             _ if self.growth < now => {
                 return Next::Wait(Step::Move, "checking that the standby stays idle".to_owned());
             }
@@ -146,8 +176,10 @@ mod tests {
     fn seen(primary: i64, standby: i64, groups: &[&str], has_connectors: bool) -> Observation {
         let ends = |end| Offsets::from([(TopicPartition::new("t", 0), end)]);
         let application = groups.contains(&"app").then(|| "app".to_owned());
-        let groups = groups.iter().map(|id| (*id).to_owned()).collect();
+        let active = BTreeSet::from_iter(groups.iter().map(|id| (*id).to_owned()));
+        let groups = active.iter().filter(|id| *id != "not-copied").cloned().collect();
         Observation {
+            active,
             primary: ends(primary),
             standby: ends(standby),
             groups,
@@ -158,17 +190,49 @@ mod tests {
     }
 
     #[test]
-    fn connectors_stop_after_the_consumers_and_the_promotion_waits_for_their_last_records() {
+    fn connectors_stop_after_the_consumers() {
         let mut watch = Watch::new(Duration::ZERO, None);
         let mut at = |second, seen| watch.next(seen, Duration::from_secs(second));
         assert!(matches!(at(0, seen(0, 5, &["app"], true)), Next::Wait(Step::Copy, _)));
         assert!(matches!(at(1, seen(5, 6, &["app"], true)), Next::Wait(Step::Move, _)));
         assert!(matches!(at(2, seen(6, 6, &["app"], true)), Next::Wait(Step::Move, _)));
         assert_eq!(at(3, seen(6, 6, &["connect-sink"], true)), Next::StopConnectors);
-        for second in 4..10 {
-            assert!(matches!(at(second, seen(7, 7, &[], false)), Next::Wait(Step::Move, _)));
+    }
+
+    #[test]
+    fn the_promotion_waits_only_for_connectors_that_may_still_run() {
+        // The hold is in second 10. The group has members until `left`, and a source writes until `written`.
+        for (group, left, written, expected) in [
+            ("connect-sink", 0, 10, 12),
+            ("connect-sink", 0, 11, 14),
+            ("connect-sink", 30, 10, 30),
+            ("not-copied", 13, 10, 13),
+            ("not-copied", 30, 10, 16),
+        ] {
+            let (mut watch, hold) = (Watch::new(Duration::ZERO, None), Duration::from_secs(10));
+            watch.next(seen(10, 10, &[], true), Duration::ZERO);
+            assert_eq!(watch.next(seen(10, 10, &[], true), hold), Next::StopConnectors);
+            watch.note_hold(hold);
+            let promotes = |second: &u64| {
+                let groups = (*second < left).then_some(group);
+                let seen = seen(written, written, groups.as_slice(), false);
+                watch.next(seen, Duration::from_secs(*second)) == Next::Promote
+            };
+            assert_eq!((11..60).find(promotes), Some(expected), "{group} {left} {written}");
         }
-        assert_eq!(at(10, seen(7, 7, &[], false)), Next::Promote);
+    }
+
+    #[test]
+    fn only_a_recent_comparison_without_problems_is_reused_after_the_cue() {
+        let mut watch = Watch::new(Duration::ZERO, None);
+        watch.next(seen(0, 5, &[], false), Duration::ZERO);
+        assert!(watch.reusable(Duration::ZERO).is_none());
+        watch.next(seen(5, 5, &[], false), Duration::ZERO);
+        let reused = watch.reusable(REUSE / 2).unwrap();
+        watch.next(reused, REUSE / 2);
+        assert!(watch.reusable(REUSE).is_none());
+        watch.next(Observation { problems: vec![String::new()], ..seen(5, 5, &[], false) }, REUSE);
+        assert!(watch.reusable(REUSE).is_none());
     }
 
     #[test]
