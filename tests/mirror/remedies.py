@@ -13,7 +13,7 @@ from sources import send
 
 def restart(site: Site, odeon: Odeon, settings: str) -> None:
     odeon.nodes[1].stop()
-    with open(site.directory / "odeon.properties", "a") as file:
+    with open(site.directory / f"{odeon.hosts[1]}.properties", "a") as file:
         file.write(settings)
     odeon.start()
 

@@ -15,6 +15,7 @@ import cut_over
 import drill
 import faults
 import mirror_maker
+import obstacles
 import remedies
 import sources
 import standby
@@ -48,6 +49,11 @@ SINGLE = {
     "lost-node": remedies.lost_node,
     "rules": remedies.rules,
     "corruption": remedies.corruption,
+    "rights": obstacles.rights,
+    "failback-rights": obstacles.failback_rights,
+    "differences": obstacles.differences,
+    "withheld": obstacles.withheld,
+    "schemas": obstacles.schemas,
     "take-over": standby.take_over,
     "drill": drill.drill,
     "old-mirror": drill.old_mirror,

@@ -410,7 +410,8 @@ impl Comparison {
             let cause = format!(
                 "the source hides the selected topics that the mirror may not describe{example}"
             );
-            let remedy = "grant it Describe on all topics there, or narrow the properties topics and topics.exclude";
+            let remedy = "grant it Read and DescribeConfigs on all topics there, or narrow the properties topics and \
+                          topics.exclude";
             let connect = "run `odeon acl add USER all topic:odeon-connect- --prefix` for its user in both clusters";
             let remedy = if names == [CONTROL] { connect } else { remedy };
             self.findings.block("hidden:topics", problem(None, cause, remedy));

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use odeon_client::{Acl, ClientError};
+use odeon_client::{Acl, AclOperation, ClientError};
+use odeon_protocol::messages::DescribeClusterRequest;
 
 use super::plan::{Plan, Rule, Scope};
 use super::{Kind, apply_acls, check_authorizers, compare, read_list};
 use crate::comparison::Findings;
+use crate::positions::requests::retry;
 use crate::status::Missing;
 use crate::{Mirror, problem};
 
@@ -26,9 +28,29 @@ pub(crate) async fn plan_way_back(
     // All topics will follow, also those that an earlier way back has promoted.
     let scope = Scope { config: Arc::clone(&reverse.config), ..Scope::default() };
     Box::pin(check_authorizers(reverse, &scope, findings)).await;
+    if reverse.config.sync_quotas && Box::pin(rejects_quotas(reverse, &scope)).await? {
+        let cause = "the primary would reject the standby's changes of quotas".to_owned();
+        findings.require(cause, "grant the mirror AlterConfigs on that cluster");
+    }
     let source = Kind::Acls.read_source(reverse).await?;
     let plan = Box::pin(compare(reverse, Kind::Acls, &source, &scope, true)).await?;
     Ok(report(plan, &scope, findings))
+}
+
+/// Whether quotas must return, and the mirror may not change those of the primary.
+async fn rejects_quotas(reverse: &Mirror, scope: &Scope) -> Result<bool, ClientError> {
+    let primary = &reverse.target.endpoint;
+    let request = DescribeClusterRequest {
+        include_cluster_authorized_operations: true,
+        ..Default::default()
+    };
+    let response = retry(primary, || primary.call(None, &request)).await?;
+    if response.cluster_authorized_operations & (1 << AclOperation::AlterConfigs.code()) != 0 {
+        return Ok(false);
+    }
+    let source = Kind::Quotas.read_source(reverse).await?;
+    let plan = Box::pin(compare(reverse, Kind::Quotas, &source, scope, true)).await?;
+    Ok(!plan.changes().is_empty())
 }
 
 pub(super) fn report(mut plan: Plan, scope: &Scope, findings: &mut Findings) -> Vec<Acl> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use odeon_client::{ClientError, ConfigResource};
+use odeon_client::{ClientError, ConfigResource, ConfigSource};
 use odeon_model::mirror::OVERRIDES;
 
 use super::Findings;
@@ -104,12 +104,18 @@ pub(super) async fn check_brokers(
             }
         };
     for (key, sign) in BROKER_LIMITS {
-        if let Some((theirs, ours)) = source.get(key).zip(target.get(key))
+        if let Some(((theirs, _), (ours, origin))) = source.get(key).zip(target.get(key))
             && ours.saturating_mul(sign) < theirs.saturating_mul(sign)
         {
             let cause =
                 format!("the source's brokers have {key}={theirs}, but the target's have {ours}");
-            let remedy = format!("restart the target's nodes with {key}={theirs}");
+            // A value that was set at run time overrides the nodes' files.
+            let set = format!("run `odeon cluster config set {key}={theirs}");
+            let remedy = match origin {
+                ConfigSource::Cluster => format!("{set}` at the target"),
+                ConfigSource::Broker => format!("{set} --node ID` for each node of the target"),
+                _ => format!("restart the target's nodes with {key}={theirs}"),
+            };
             findings.block(&format!("settings:{key}"), problem(None, cause, &remedy));
         }
     }
@@ -117,7 +123,7 @@ pub(super) async fn check_brokers(
 }
 
 /// The numeric settings of the first broker that responds.
-async fn limits(cluster: &Endpoint) -> Result<BTreeMap<String, i64>, ClientError> {
+async fn limits(cluster: &Endpoint) -> Result<BTreeMap<String, (i64, ConfigSource)>, ClientError> {
     let brokers = Vec::from_iter(cluster.client.cluster().brokers.keys().copied());
     let mut settings = Ok(Vec::new());
     for broker in brokers {
@@ -126,5 +132,6 @@ async fn limits(cluster: &Endpoint) -> Result<BTreeMap<String, i64>, ClientError
             break;
         }
     }
-    Ok(settings?.into_iter().filter_map(|one| Some((one.name, one.value?.parse().ok()?))).collect())
+    let all = settings?.into_iter();
+    Ok(all.filter_map(|one| Some((one.name, (one.value?.parse().ok()?, one.source)))).collect())
 }

@@ -21,7 +21,18 @@ impl Target {
         config: &MirrorConfig,
     ) -> Result<Vec<MirroredGroup>, ClientError> {
         let keys = [mirror::STATE, mirror::SOURCE];
-        let mut all = self.endpoint.admin().configured_groups(&keys).await?;
+        let mut all = match self.endpoint.admin().configured_groups(&keys).await {
+            Err(ClientError::Refused {
+                what,
+                code: code @ ErrorCode::ClusterAuthorizationFailed,
+                ..
+            }) => {
+                let remedy =
+                    format!("grant the mirror DescribeConfigs on cluster {}", self.endpoint.id);
+                return Err(ClientError::Refused { what, code, message: Some(remedy) });
+            }
+            all => all?,
+        };
         all.retain(|id, _| config.groups.contains(id));
         let mirrored = all.into_iter().filter_map(|(id, mut settings)| {
             Some(MirroredGroup {
