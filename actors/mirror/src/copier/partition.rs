@@ -22,6 +22,8 @@ use crate::target::abort_markers;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 /// How often an empty append confirms the end of an idle copy, which a restore of the target can lower.
 const CONFIRM_SECONDS: u64 = 10;
+/// An error that has not recurred for this long does not explain a lag. Several retries fit into it.
+const ERROR_EXPIRY: Duration = Duration::from_secs(20);
 
 /// Why a topic cannot be copied exactly, with the remedy.
 pub(super) type Cause = String;
@@ -64,6 +66,7 @@ pub(super) struct Failure {
     pub(super) since: Duration,
     /// `None` if another copier was faster.
     pub(super) error: Option<ClientError>,
+    latest: Duration,
     count: u32,
 }
 
@@ -189,7 +192,8 @@ impl Partition {
         let earlier = self.failure.take();
         let count = earlier.as_ref().map_or(1, |earlier| earlier.count.saturating_add(1));
         let since = earlier.and_then(|earlier| earlier.error.map(|_| earlier.since));
-        self.failure = Some(Failure { since: since.unwrap_or(now.monotonic), error, count });
+        let latest = now.monotonic;
+        self.failure = Some(Failure { since: since.unwrap_or(latest), error, latest, count });
         self.phase = Phase::Waiting(now.monotonic + RETRY.delay(count));
         self.attempt = 0;
         self.queued = None;
@@ -342,7 +346,9 @@ impl Partition {
             self.bytes_per_offset = Some(chunk.batches.len() as f64 / count as f64);
         }
         self.copied = chunk.offsets.end;
-        self.failure = None;
+        // An empty append succeeds even on a full disk.
+        let now = chunk.response.received.monotonic;
+        self.failure.take_if(|one| !chunk.offsets.is_empty() || now >= one.latest + ERROR_EXPIRY);
         self.note_progress();
     }
 

@@ -261,6 +261,32 @@ fn a_slow_store_is_reported_and_gets_smaller_fetches_with_the_configured_wait() 
 }
 
 #[test]
+fn a_full_target_is_reported_without_interruption_until_space_is_freed() {
+    let mut world = backlog();
+    (0..100).for_each(|_| world.step());
+    world.is_full = true;
+    world.settle();
+    // Health names a problem only after it has had the same remedy for a minute.
+    for _ in 0..70 {
+        (0..50).for_each(|_| world.step());
+        let problems = world.flow.summarize(world.now).problems;
+        assert!(problems.iter().any(|one| one.remedy.starts_with("free space")), "{problems:?}");
+    }
+    world.is_full = false;
+    assert_eq!(causes(&mut world), "");
+    assert!(world.copy("a").end > 100);
+}
+
+#[test]
+fn an_error_that_does_not_recur_does_not_hide_the_next_cause_of_a_lag() {
+    let mut world = backlog();
+    world.is_full = true;
+    assert!(causes(&mut world).starts_with("cannot copy records"));
+    world.serves = |_| false;
+    assert!(causes(&mut world).ends_with("the source returns no records"));
+}
+
+#[test]
 fn a_first_copy_keeps_to_the_rate_limit() {
     let mut world = backlog();
     world.config.bytes_per_second = Some(2_000);

@@ -67,6 +67,8 @@ pub(super) struct World {
     pub(super) serves: fn(&Fetch) -> bool,
     /// The throttle time of fetches, which then have no partitions.
     pub(super) throttle: Duration,
+    /// Whether the target's disk has no room for batches.
+    pub(super) is_full: bool,
     pub(super) fetches: usize,
     pub(super) rng: Rng,
     pub(super) now: Now,
@@ -115,6 +117,7 @@ impl World {
             config,
             serves: |_| true,
             throttle: Duration::ZERO,
+            is_full: false,
             fetches: 0,
             rng: Rng::from_seed(seed),
             now: Now::default(),
@@ -255,6 +258,9 @@ impl World {
         let copy = self.copies.get_mut(&append.partition).unwrap();
         if append.tag.expected_end != Some(copy.end) {
             return Err(rejection(String::new(), mirror::WRONG_END, None));
+        }
+        if self.is_full && !append.batches.is_empty() {
+            return Err(rejection(String::new(), ErrorCode::KafkaStorageError, None));
         }
         split_batches(append.batches.clone()).for_each(|batch| copy.push(batch.unwrap().1));
         copy.end = copy.end.max(append.tag.advance_to);
