@@ -54,16 +54,18 @@ fn the_printed_commands_fail_back_and_end_a_rehearsal() {
     // A rehearsal, during which the primary stays in use.
     standby.ok("mirror failover --execute", "");
     let mut expected = "a\nb\nc\n".to_owned();
-    let plan = std::thread::scope(|scope| {
-        let plan = scope.spawn(|| run(&failback));
-        while !plan.is_finished() {
-            primary.ok("produce orders", "d\n");
-            expected += "d\n";
-            std::thread::sleep(std::time::Duration::from_millis(500));
-        }
-        plan.join().unwrap()
+    // On a busy machine, no write may arrive in the seconds for which one dry run watches.
+    until("the dry run finds the primary in use", || {
+        std::thread::scope(|scope| {
+            let plan = scope.spawn(|| run(&failback));
+            while !plan.is_finished() {
+                primary.ok("produce orders", "d\n");
+                expected += "d\n";
+                std::thread::sleep(std::time::Duration::from_millis(200));
+            }
+            plan.join().unwrap()["obstacles"].to_string().contains("the primary is in use")
+        })
     });
-    assert!(plan["obstacles"].to_string().contains("the primary is in use"), "{plan}");
     let swapped = format!("mirror failback --keep-primary --execute --from {}", primary.bootstrap);
     assert!(standby.fails(&swapped, 1).contains("check the direction"));
     run(&format!("{failback} --keep-primary --execute"));

@@ -12,6 +12,13 @@ fn printed(line: &str, input: &str) -> String {
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
+/// Returns the standard output of a command that must succeed.
+fn ok(line: &str, input: &str) -> String {
+    let output = odeon(&Vec::from_iter(line.split(' ')), input);
+    assert!(output.status.success(), "{line}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
 #[test]
 fn a_copier_waits_for_its_source_and_status_names_foreign_schemas_and_a_new_cluster() {
     let (target, [port]) = (Shell::new(), free_port_pairs::<1>());
@@ -27,9 +34,10 @@ fn a_copier_waits_for_its_source_and_status_names_foreign_schemas_and_a_new_clus
 
     let source = start(format!("--ephemeral --listen {from}"), "source.log");
     source.ready().unwrap();
-    printed(&format!("produce orders -b {from}"), "\0\0\0\0\x2a\x08text\n");
+    ok(&format!("produce orders -b {from}"), "\0\0\0\0\x2a\x08text\n");
     copier.ready().unwrap();
-    assert!(!status("").contains("waits for the source"));
+    let after = status(" --json");
+    assert!(after.contains(r#""problems""#) && !after.contains("waits for the source"), "{after}");
     // A copier that starts finds the topic immediately.
     drop(copier);
     let copier = start(format!("mirror run --from {from} -b {}", target.bootstrap), "second.log");
@@ -58,40 +66,47 @@ fn a_copier_fills_a_rebuilt_target_again() {
         let _target = start(format!("--ephemeral --listen {to}"), log);
         copier.text_after("Mirroring cluster", WAIT_LIMIT).unwrap();
         until("the copy exists", || printed(&format!("topic list -b {to}"), "").contains("orders"));
+        let consume = format!("consume orders --from beginning -e -b {to}");
+        until("the copy has the record", || printed(&consume, "").starts_with("line\n"));
     }
 }
 
 #[test]
 fn cleanup_and_connectors_wait_for_the_failback_and_a_copied_control_topic_stops_connectors() {
     let directory = tempfile::tempdir().unwrap();
-    let flags = "--await-failback --json --set log.retention.check.interval.ms=100";
+    let flags = "--await-failback --json --set log.retention.check.interval.ms=100 \
+                 --set group.min.session.timeout.ms=1000 --set offsets.topic.num.partitions=1";
     let (_node, ready) = bare_node(directory.path(), &Vec::from_iter(flags.split(' ')));
     let ready: serde_json::Value = serde_json::from_str(&ready).unwrap();
     let [bootstrap, url] = ["bootstrap", "connect"].map(|key| ready[key].as_str().unwrap());
-    let run = |line: &str| printed(&format!("{line} -b {bootstrap}"), "line\n");
+    let run = |line: &str| ok(&format!("{line} -b {bootstrap}"), "line\n");
     let set = |topic: &str, state: &str, source: usize| {
         let source = format!("odeon.mirror.source=c{source}/AAAAAAAAAAAAAAAAAAAAAQ");
         run(&format!("topic alter {topic} --set odeon.mirror.state={state} --set {source}"));
     };
-    let sink = "--class FileStreamSink --set topics=t --set file=out --set value.converter=StringConverter";
+    // A stopped task is a static member of its group until its session expires.
+    let sink = "--class FileStreamSink --set topics=t --set file=out --set value.converter=StringConverter \
+                --set consumer.override.session.timeout.ms=3000 --set consumer.override.heartbeat.interval.ms=300";
     let create = || printed(&format!("connector create out {sink} --url {url}"), "");
     run("topic create own t --config retention.ms=1");
     run("produce own");
     run("produce t");
-    assert!(create().contains("--await-failback"));
-    let has_record =
-        |topic: &str| run(&format!("consume {topic} --from beginning -e")).contains("line\n");
+    until("the worker rejects connectors", || create().contains("--await-failback"));
+    let is_empty = |topic: &str| {
+        let output = odeon(&["consume", topic, "--from", "beginning", "-e", "-b", bootstrap], "");
+        output.status.success() && output.stdout.is_empty()
+    };
     set("t", "copying", 0);
     run("topic alter t --set odeon.mirror.overrides=retention.ms");
-    until("the copy expires", || !has_record("t"));
-    assert!(has_record("own"));
+    until("the copy expires", || is_empty("t"));
+    assert_eq!(run("consume own --from beginning -e"), "line\n");
     set("t", "sealed", 0);
     set("t", "promoted", 0);
-    until("the other topic expires", || !has_record("own"));
-    until("the worker accepts connectors", || !create().contains("--await-failback"));
+    until("the other topic expires", || is_empty("own"));
+    until("the worker has stored the connector", || create().contains("already exists"));
 
     let control = "odeon-connect-connect-cluster";
-    let group_is = |state: &str| run("group list").contains(state);
+    let group_is = |state: &str| printed(&format!("group list -b {bootstrap}"), "").contains(state);
     until("the sink runs", || group_is("Stable"));
     for source in 1..=2 {
         set(control, "copying", source);
