@@ -111,6 +111,11 @@ impl Endpoint {
         &self.client.config().clock
     }
 
+    /// A connection for requests that one broker must serve.
+    pub(crate) async fn any_broker(&self) -> Result<RawConnection, ClientError> {
+        self.connections.any().await
+    }
+
     /// Sends a request once to a broker, or to any broker for `None`.
     pub(crate) async fn call<R: Request>(
         &self,

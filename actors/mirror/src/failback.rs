@@ -28,7 +28,7 @@ mod keep;
 mod lease;
 mod plan;
 mod readiness;
-mod replace;
+pub(crate) mod replace;
 mod save;
 mod states;
 mod survey;

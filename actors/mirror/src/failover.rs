@@ -11,20 +11,20 @@ use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorReport, MirrorState
 use odeon_model::{Offset, TopicPartition};
 
 use crate::endpoint::group;
-use crate::positions::coordinators::{Coordinators, Group, Positions};
+use crate::positions::coordinators::{Coordinators, Positions};
 use crate::positions::group_copy::Bounds;
 use crate::positions::mismatch::find;
 use crate::positions::requests::retry;
 use crate::promote::Part;
-use crate::promote::hand_over::{finish, left_without_schemas, set_states};
+use crate::promote::hand_over::{finish, left_without_schemas};
 use crate::status::{covers, reports};
 use crate::target::{Append, abort_markers};
 use crate::{MirrorConfig, MirrorError, MirroredTopic, Offsets, SCHEMAS, Target};
+use replacements::Replacements;
 
+mod replacements;
 mod retention;
 
-/// How the names of a failback's temporary topics start.
-pub(crate) const HISTORY_PREFIX: &str = "__odeon_history.";
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The topics and groups of a failover, and what they may lack.
@@ -36,6 +36,7 @@ pub struct Failover {
     pub groups: Vec<String>,
     /// What is known to be missing from them.
     pub warnings: Vec<String>,
+    replacements: Replacements,
 }
 
 /// What a failover has done to the logs.
@@ -45,6 +46,8 @@ pub struct Outcome {
     pub ends: Vec<(TopicPartition, Offset)>,
     /// The transactions that it aborted.
     pub aborted: Vec<OpenTransaction>,
+    /// The topics with the saved records of those that a failback was replacing.
+    pub saved: Vec<String>,
 }
 
 impl Failover {
@@ -57,7 +60,8 @@ impl Failover {
         config: &MirrorConfig,
         part: &Part,
     ) -> Result<Self, MirrorError> {
-        let copies = target.topics(config).await?;
+        let mut copies = target.topics(config).await?;
+        let replacements = Box::pin(Replacements::read(target, config, part, &mut copies)).await?;
         let topics = choose_topics(&copies, config, part).map_err(MirrorError::Rejected)?;
         let coordinators = Coordinators::new(&target.endpoint);
         let mut groups = target.groups(config).await?;
@@ -70,7 +74,8 @@ impl Failover {
             group.state.is_read_only() && source.is_none_or(|id| *id == group.source)
         });
         let ids = Vec::from_iter(groups.into_iter().map(|group| group.id));
-        let mut groups = retry(&target.endpoint, || read_groups(&coordinators, &ids)).await?;
+        let mut groups = retry(&target.endpoint, || coordinators.read_all(Some(&ids))).await?;
+        replacements.rename_positions(&mut groups);
         groups.retain(|one| part.has_group(&one.id, one.positions.keys(), &topics, &copies));
         // A group that also reads a topic which remains a copy still gets its positions from the source.
         let remains = |one: &TopicPartition| {
@@ -87,14 +92,7 @@ impl Failover {
                 warnings
             }
         };
-        let all = target.endpoint.cluster().await?.topics();
-        for topic in all.iter().filter(|topic| topic.name.starts_with(HISTORY_PREFIX)) {
-            warnings.push(format!(
-                "an unfinished failback has left records in '{}', which their own topic may lack; unless you can \
-                 finish the failback, save them and those of its `__saved.` topic with `odeon consume`",
-                topic.name
-            ));
-        }
+        warnings.extend(replacements.warnings(&topics));
         match Box::pin(target.endpoint.admin().health(HEALTH_TIMEOUT)).await {
             Ok(mut health) => {
                 let is_chosen = |one: &TopicPartition| find(&topics, &one.topic).is_some();
@@ -103,37 +101,39 @@ impl Failover {
             }
             Err(error) => warnings.push(format!("the target's health is unknown: {error}")),
         }
-        let expiring = Box::pin(retention::warnings(target, &topics, &groups));
+        let existing = replacements.existing(&topics);
+        let expiring = Box::pin(retention::warnings(target, &existing, &groups));
         let unknown = "it is unknown which records retention deletes after the promotion";
         match timeout(&**target.endpoint.clock(), HEALTH_TIMEOUT, expiring).await {
             Ok(Ok(found)) => warnings.extend(found),
             Ok(Err(error)) => warnings.push(format!("{unknown}: {error}")),
             Err(_) => warnings.push(format!("{unknown}: a partition does not respond")),
         }
-        Ok(Self { topics, groups: groups.into_iter().map(|group| group.id).collect(), warnings })
+        let groups = groups.into_iter().map(|group| group.id).collect();
+        Ok(Self { topics, groups, warnings, replacements })
     }
 
-    /// Seals, aborts the open transactions, and promotes.
+    /// Finishes a failback's replacements, seals, aborts the open transactions, and promotes.
     ///
     /// Not cancel safe: topics and groups may stay sealed until a failover is planned and executed again.
     ///
     /// # Errors
     /// The target does not respond, or another command has changed a topic or group.
     pub async fn execute(&self, target: &Target) -> Result<Outcome, MirrorError> {
-        target.probe(&self.topics).await.map_err(|error| {
+        target.probe(&self.replacements.existing(&self.topics)).await.map_err(|error| {
             let remedy = "start any node that is down, or leave the topic out with --set topics.exclude=TOPIC";
             MirrorError::Rejected(format!("nothing was changed: {error}; {remedy}"))
         })?;
-        set_states(target, &self.topics, &self.groups, MirrorState::Sealed).await?;
-        let partitions = Vec::from_iter(self.topics.iter().flat_map(MirroredTopic::partitions));
         let mut sealed = self.topics.clone();
+        let mut saved = Box::pin(self.replacements.seal(target, &mut sealed, &self.groups)).await?;
+        let partitions = Vec::from_iter(sealed.iter().flat_map(MirroredTopic::partitions));
         for topic in &mut sealed {
             topic.state = MirrorState::Sealed;
         }
         // A leader that confirms the seal accepts nothing more from a copier.
         let ends = target.probe(&sealed).await?;
         let aborted = target.endpoint.admin().open_transactions(&partitions).await?;
-        let aborts = aborts(&self.topics, &ends, &aborted, target.endpoint.clock().now_ms())?;
+        let aborts = aborts(&sealed, &ends, &aborted, target.endpoint.clock().now_ms())?;
         target.append(aborts).await?;
         let starts = target
             .endpoint
@@ -141,18 +141,10 @@ impl Failover {
             .await?;
         let bounds = Bounds { starts, ends: ends.clone() };
         correct_positions(target, &self.groups, &bounds).await?;
-        finish(target, &self.topics, &self.groups, &ends).await?;
-        Ok(Outcome { ends: ends.into_iter().collect(), aborted })
+        finish(target, &sealed, &self.groups, &ends).await?;
+        saved.extend(Box::pin(self.replacements.finish_others(target, &sealed)).await?);
+        Ok(Outcome { ends: ends.into_iter().collect(), aborted, saved })
     }
-}
-
-async fn read_groups(target: &Coordinators, ids: &[String]) -> Result<Vec<Group>, ClientError> {
-    let listed = target.list().await?;
-    let wanted =
-        ids.iter().map(|id| (id.clone(), listed.get(id).copied().unwrap_or_default())).collect();
-    let groups = target.read(wanted, false).await?;
-    let error = groups.iter().find_map(|group| group.error.clone());
-    error.map_or(Ok(groups), Err)
 }
 
 async fn correct_positions(
@@ -161,7 +153,7 @@ async fn correct_positions(
     bounds: &Bounds,
 ) -> Result<(), ClientError> {
     let coordinators = Coordinators::new(&target.endpoint);
-    for group in retry(&target.endpoint, || read_groups(&coordinators, ids)).await? {
+    for group in retry(&target.endpoint, || coordinators.read_all(Some(ids))).await? {
         let changed = corrections(group.positions, bounds);
         if !changed.is_empty() {
             let commit =

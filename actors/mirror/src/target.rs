@@ -10,14 +10,15 @@ use odeon_client::{Client, ClientError, ConfigDetails, ConfigSource, OpenTransac
 use odeon_kernel::locks;
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{self, MirrorAppend, MirrorSource, MirrorState};
-use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition, tags};
+use odeon_model::{ErrorCode, NodeId, Offset, TopicId, TopicPartition, tags};
 use odeon_protocol::RawTaggedField;
+use odeon_protocol::messages::delete_topics_request::DeleteTopicState;
 use odeon_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use odeon_protocol::messages::{MetadataRequest, ProduceRequest};
+use odeon_protocol::messages::{DeleteTopicsRequest, MetadataRequest, ProduceRequest};
 use odeon_records::{ControlRecord, control_batch};
 
 use crate::endpoint::{Endpoint, PerPartition, check, complete, group};
-use crate::positions::requests::retry;
+use crate::positions::requests::{self, retry};
 use crate::{MirrorConfig, MirrorError, Offsets};
 
 /// The last version of Produce that names topics. The tag identifies the topic by its source.
@@ -179,6 +180,25 @@ impl Target {
             }));
         }
         self.append(probes).await
+    }
+
+    /// Deletes by id, so that a late request spares a newer topic with this name.
+    pub(crate) async fn delete(&self, name: &str, topic_id: TopicId) -> Result<(), ClientError> {
+        let request = DeleteTopicsRequest {
+            topics: vec![DeleteTopicState { name: None, topic_id, ..Default::default() }],
+            timeout_ms: self.endpoint.timeout_ms() / 2,
+            ..Default::default()
+        };
+        let attempt = || async {
+            match self.endpoint.call(None, &request).await?.responses.pop() {
+                Some(one) if one.error_code == ErrorCode::UnknownTopicId.code() => Ok(()),
+                Some(one) => {
+                    requests::check("delete topic", name, one.error_code, one.error_message)
+                }
+                None => Err(requests::no_result("delete topic", name)),
+            }
+        };
+        Box::pin(retry(&self.endpoint, attempt)).await
     }
 
     /// Looks the leaders up, and sends one request to each.

@@ -14,6 +14,7 @@ use super::*;
 use crate::client_machine::observer;
 
 mod cleanup;
+mod replacement;
 
 const SECOND: Duration = Duration::from_secs(1);
 const GROUP: &str = "billing";

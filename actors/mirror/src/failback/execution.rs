@@ -78,6 +78,8 @@ impl Execution<'_> {
         is_late: bool,
     ) -> Result<(), MirrorError> {
         (self.report)(Step::Fence, "making the primary's topics and groups read-only");
+        let progress = |detail: String| (self.report)(Step::Fence, &detail);
+        Box::pin(replace::end_outdated(back, topics, &progress)).await?;
         let mut all = Vec::new();
         for batch in topics.chunks(BATCH) {
             self.lease.check().await?;

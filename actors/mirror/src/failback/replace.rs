@@ -11,19 +11,21 @@ use odeon_model::config::MAX_VALUE_BYTES;
 use odeon_model::mirror::{self, MirrorSource, MirrorState};
 use odeon_protocol::messages::InitProducerIdRequest;
 
+pub(crate) use super::save::HISTORY_PREFIX;
 use super::save::topic::{Topic, changed};
 use super::save::{Report, acls, hold};
 use super::states::Both;
 use crate::endpoint::rejection;
-use crate::failover::HISTORY_PREFIX;
 use crate::positions::requests::{check, retry};
 use crate::topics::marks::{REPLACES, entries, of_primary};
 use crate::topics::take_over::Forks;
 use crate::topics::{Role, Side, follow, sides};
 use crate::{Mirror, MirrorError, SCHEMAS};
+pub(crate) use leftover::Leftover;
 use plan::{Plan, is_outdated, is_stopped_by_copier};
 use steps::{Replacement, history_name};
 
+mod leftover;
 mod plan;
 mod steps;
 
@@ -76,24 +78,52 @@ impl Records {
 /// Returns what [`reconcile`] would do, and changes nothing.
 pub(super) async fn inspect(mirror: &Mirror, name: &str) -> Result<Records, MirrorError> {
     let source = source(mirror, name).await?;
-    if let Some(replacement) = Replacement::find(mirror, name, &source).await? {
+    let topic = Topic::find(&mirror.target, name).await?;
+    if let Some(replacement) = find_replacement(mirror, name, &source).await?
+        && !topic.as_ref().is_some_and(|topic| replacement.is_overtaken(&topic.side))
+    {
         return Ok(Records::of(name, &replacement.plan, true));
     }
-    match Topic::find(mirror, name).await? {
+    match topic {
+        // It may be deleted for a replacement whose source was since recreated.
+        None => {
+            let all = Leftover::all(&mirror.target).boxed().await?;
+            let is_diverged = all.iter().any(|one| one.topic == name && one.fresh.is_some());
+            Ok(Records { is_diverged, ..Records::default() })
+        }
         Some(topic) if !follows(&topic.side, &source) => {
             // The marker that ends such a transaction will differ from the failover's.
             let will_diverge = has_own_transaction(&topic).await?;
-            Ok(survey(&topic, &source, will_diverge).boxed().await?.0)
+            Ok(survey(mirror, &topic, &source, will_diverge).boxed().await?.0)
         }
         _ => Ok(Records::default()),
     }
 }
 
+/// Ends the earlier replacements that cannot continue: their source was recreated, or a failover has overtaken them.
+pub(super) async fn end_outdated(
+    mirror: &Mirror,
+    topics: &[&Both],
+    report: Report<'_>,
+) -> Result<(), MirrorError> {
+    for one in Leftover::all(&mirror.target).boxed().await? {
+        let Some(both) = topics.iter().find(|both| both.name == one.topic) else { continue };
+        if both.standby.id != one.source {
+            one.finish(&mirror.target, report).boxed().await?;
+        } else if let Some(fresh) = one.fresh.filter(|_| both.primary.is_writable())
+            && let Some(found) = Replacement::find(&mirror.target, &both.name, fresh.source).await?
+        {
+            found.abandon_if_promoted(&both.name).boxed().await?;
+        }
+    }
+    Ok(())
+}
+
 /// Makes the target's topic a stopped copy, to which neither applications nor copiers write.
 pub(super) async fn fence(mirror: &Mirror, name: &str) -> Result<(), MirrorError> {
     let source = source(mirror, name).await?;
-    if let Some(Topic { side, .. }) = Topic::find(mirror, name).await?
-        && !MirrorState::of(&side.own).is_some_and(MirrorState::is_read_only)
+    if let Some(Topic { side, .. }) = Topic::find(&mirror.target, name).await?
+        && !is_read_only(&side)
     {
         // Retention waits for the copier, so that no record expires before it is saved.
         let stop = vec![
@@ -132,9 +162,8 @@ pub(super) async fn delete_spares(mirror: &Mirror, topics: &[&Both]) -> Result<(
         let history = topic.name.rsplit_once('.').map_or("", |(history, _)| history);
         let is_spare = history.starts_with(HISTORY_PREFIX)
             && topics.iter().any(|one| history == history_name(&one.name, one.standby.id));
-        if is_spare && let Some(spare) = Topic::find(mirror, &topic.name).await? {
-            spare.delete().await?;
-            acls::remove(mirror, &spare.name).await?;
+        if is_spare && let Some(spare) = Topic::find(&mirror.target, &topic.name).await? {
+            spare.delete_with_acls().await?;
         }
     }
     Ok(())
@@ -149,27 +178,27 @@ async fn attempt(
 ) -> Result<(), MirrorError> {
     let source = source(mirror, name).await?;
     // The topic is read first: if it is an unfinished fresh copy, its history topic is then found.
-    let topic = Topic::find(mirror, name).await?;
-    if let Some(replacement) = Replacement::find(mirror, name, &source).await? {
+    let topic = Topic::find(&mirror.target, name).await?;
+    if let Some(replacement) = find_replacement(mirror, name, &source).await? {
         *records = Records::of(name, &replacement.plan, true);
-        return replacement.finish(name, &source, report).await;
+        return replacement.finish(name, Some(&source), report).await;
     }
     let Some(topic) = topic.filter(|topic| !follows(&topic.side, &source)) else {
         return Ok(());
     };
-    confirm_fence(&topic, &source).await?;
-    let (surveyed, found, plan) = survey(&topic, &source, false).boxed().await?;
+    confirm_fence(&topic).await?;
+    let (surveyed, found, plan) = survey(mirror, &topic, &source, false).boxed().await?;
     *records = surveyed;
     match plan {
         Some(plan) if may_replace => {
-            let replacement = Replacement::begin(&topic, &source, &plan).boxed().await?;
-            replacement.finish(name, &source, report).await
+            let replacement = Replacement::begin(mirror, &topic, &source, &plan).boxed().await?;
+            replacement.finish(name, Some(&source), report).await
         }
         Some(_) => Err(MirrorError::Rejected(format!(
             "topic '{name}' has diverged; add --accept diverged:{name} to save its records and replace it"
         ))),
         // Another command has replaced the topic during the comparison.
-        None if Replacement::find(mirror, name, &source).await?.is_some() => {
+        None if find_replacement(mirror, name, &source).await?.is_some() => {
             Err(changed(name).into())
         }
         None => {
@@ -183,27 +212,32 @@ async fn attempt(
 
 /// Compares the records, and plans a replacement if the topic needs one.
 async fn survey(
+    mirror: &Mirror,
     topic: &Topic,
     source: &Side,
     will_diverge: bool,
 ) -> Result<(Records, Forks, Option<Plan>), MirrorError> {
-    let Topic { mirror, name, side } = topic;
+    let Topic { name, side, .. } = topic;
     let found = Forks::find(mirror, name, source, side).await?;
     let (mut records, mut planned) = (Records::default(), None);
-    let has_forked =
-        will_diverge || found.diverged().is_some() || side.partition_count > source.partition_count;
+    // A copy cannot change the topic that it follows.
+    let is_recreated = is_read_only(side) && !is_copy_of(side, source);
+    let has_forked = will_diverge
+        || is_recreated
+        || found.diverged().is_some()
+        || side.partition_count > source.partition_count;
     let ends = Vec::from_iter(found.forks.iter().map(|fork| fork.offset));
     if has_forked || is_outdated(topic, source, &found, &ends).boxed().await? {
         let plan = Plan::new(topic, source, &found).boxed().await?;
-        if plan.encode().len() > MAX_VALUE_BYTES {
+        if plan.entries(name).len() > MAX_VALUE_BYTES {
             return Err(MirrorError::Rejected(format!(
                 "topic '{name}' has diverged, and its partitions' offsets exceed the {MAX_VALUE_BYTES} bytes of a \
                  setting; save its records and delete it"
             )));
         }
-        acls::missing(mirror, name, &history_name(name, source.id)).await?;
+        acls::missing(&mirror.target, name, &history_name(name, source.id)).await?;
         if let Some(saved) = &plan.saved_as {
-            acls::missing(mirror, name, saved).await?;
+            acls::missing(&mirror.target, name, saved).await?;
         }
         records = Records::of(name, &plan, false);
         let overlaps =
@@ -239,9 +273,24 @@ async fn source(mirror: &Mirror, name: &str) -> Result<Side, ClientError> {
     retry(&mirror.source, attempt).boxed().await
 }
 
+fn source_of(mirror: &Mirror, source: &Side) -> MirrorSource {
+    MirrorSource { cluster_id: mirror.source.id.clone(), topic_id: source.id }
+}
+
+async fn find_replacement(
+    mirror: &Mirror,
+    name: &str,
+    source: &Side,
+) -> Result<Option<Replacement>, MirrorError> {
+    Replacement::find(&mirror.target, name, source_of(mirror, source)).await
+}
+
+fn is_read_only(topic: &Side) -> bool {
+    MirrorState::of(&topic.own).is_some_and(MirrorState::is_read_only)
+}
+
 fn is_copy_of(copy: &Side, source: &Side) -> bool {
-    MirrorState::of(&copy.own).is_some_and(MirrorState::is_read_only)
-        && MirrorSource::of(&copy.own).is_some_and(|its| its.topic_id == source.id)
+    is_read_only(copy) && MirrorSource::of(&copy.own).is_some_and(|its| its.topic_id == source.id)
 }
 
 fn follows(copy: &Side, source: &Side) -> bool {
@@ -249,8 +298,8 @@ fn follows(copy: &Side, source: &Side) -> bool {
 }
 
 /// Waits until the logs cannot grow: each leader knows the fence, and no coordinator has a marker to write.
-async fn confirm_fence(topic: &Topic, source: &Side) -> Result<(), ClientError> {
-    if !is_copy_of(&topic.side, source) {
+async fn confirm_fence(topic: &Topic) -> Result<(), ClientError> {
+    if !is_read_only(&topic.side) {
         return Err(changed(&topic.name));
     }
     topic.fenced_ends().await?;
@@ -262,7 +311,7 @@ async fn confirm_fence(topic: &Topic, source: &Side) -> Result<(), ClientError> 
         }
         Ok(())
     };
-    retry(&topic.mirror.target.endpoint, attempt).await?;
+    retry(&topic.target.endpoint, attempt).await?;
     // A marker ends its transaction before it is committed, and only then can it be read.
     topic.fenced_ends().await.map(drop)
 }
@@ -270,9 +319,8 @@ async fn confirm_fence(topic: &Topic, source: &Side) -> Result<(), ClientError> 
 /// Whether a leader would still write a marker to the fenced topic. It does so for its cluster's own range of producer
 /// ids, which a new id shows. A list of transactions would omit those that the caller may not describe.
 async fn has_own_transaction(topic: &Topic) -> Result<bool, ClientError> {
-    let (target, own) = (&topic.mirror.target.endpoint, &topic.side.own);
-    let is_fresh = MirrorState::of(own).is_some_and(MirrorState::is_read_only)
-        && entries(own).any(|one| one.starts_with(REPLACES));
+    let (target, own) = (&topic.target.endpoint, &topic.side.own);
+    let is_fresh = is_read_only(&topic.side) && entries(own).any(|one| one.starts_with(REPLACES));
     // Their open transactions are copies, also those that once began in this cluster.
     if is_fresh || is_stopped_by_copier(&topic.side) {
         return Ok(false);

@@ -23,9 +23,13 @@ pub(super) mod topic;
 pub(super) const DURABILITY: &str = "odeon.acks.durability";
 /// The start of the names of the topics with saved records.
 pub(super) const SAVED_PREFIX: &str = "__saved.";
+/// The start of the names of a replacement's temporary topics.
+pub(crate) const HISTORY_PREFIX: &str = "__odeon_history.";
+/// Precedes the replaced topic's name in the [`mirror::OVERRIDES`] of a temporary topic, whose own name may shorten it.
+pub(super) const OF_TOPIC: &str = "failback.topic.";
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-pub(super) type Report<'a> = &'a (dyn Fn(String) + Sync);
+pub(crate) type Report<'a> = &'a (dyn Fn(String) + Sync);
 
 /// No mirror selects this name. It is unique, because a topic's id is replaced only once.
 pub(super) fn saved_name(topic: &str, id: TopicId) -> String {
@@ -59,7 +63,7 @@ pub(super) async fn save(
     name: String,
     report: Report<'_>,
 ) -> Result<(), MirrorError> {
-    let (mirror, side) = (&original.mirror, &original.side);
+    let (target, side) = (&original.target, &original.side);
     let (mut ranges, mut has_records) = (Vec::new(), false);
     for (index, log) in logs.iter().enumerate() {
         let range = firsts.get(index).copied().unwrap_or(0)..log.offsets.end;
@@ -72,7 +76,7 @@ pub(super) async fn save(
     if !has_records {
         return Ok(());
     }
-    let mut settings = ConfigMap::from(marks(&mirror.target.endpoint.id, side.id));
+    let mut settings = ConfigMap::from(marks(&target.endpoint.id, side.id));
     for key in ["min.insync.replicas", "max.message.bytes"] {
         settings.extend(side.own.get(key).map(|value| (key.to_owned(), value.clone())));
     }
@@ -84,25 +88,28 @@ pub(super) async fn save(
     ] {
         settings.insert(key.to_owned(), value.to_owned());
     }
-    acls::copy(mirror, &original.name, &name).await?;
+    if name.starts_with(HISTORY_PREFIX) {
+        settings.insert(mirror::OVERRIDES.to_owned(), format!("{OF_TOPIC}{}", original.name));
+    }
+    acls::copy(target, &original.name, &name).await?;
     original.create_like(&name, side.partition_count, settings).await?;
-    let saved = Topic::wait_for(mirror, &name, &|_| true).await?;
+    let saved = Topic::wait_for(target, &name, &|_| true).await?;
     let state = MirrorState::of(&saved.side.own);
     if state == Some(MirrorState::Copying) {
         transfer(logs, &saved, &ranges, report).await?;
         abort_hanging(&saved).boxed().await?;
     }
-    release(&mirror.target.endpoint, &[name.as_str()], state, Release::Plain).await?;
+    release(&target.endpoint, &[name.as_str()], state, Release::Plain).await?;
     verify(logs, &saved, &ranges, report).await
 }
 
 /// A transaction without a coordinator would hide all later records from a `read_committed` consumer.
 async fn abort_hanging(saved: &Topic) -> Result<(), MirrorError> {
-    let open = saved.mirror.target.endpoint.admin().open_transactions(&saved.partitions()).await?;
+    let open = saved.target.endpoint.admin().open_transactions(&saved.partitions()).await?;
     let by_partition = group(open, |one| one.partition.clone());
     for (partition, open) in by_partition {
         let end = saved.append(&partition, saved.probe()?, Vec::new()).await?;
-        let markers = abort_markers(&open, end, saved.mirror.clock().now_ms())?;
+        let markers = abort_markers(&open, end, saved.target.endpoint.clock().now_ms())?;
         saved
             .append(&partition, MirrorAppend { expected_end: Some(end), ..saved.probe()? }, markers)
             .await?;
@@ -118,12 +125,15 @@ pub(super) async fn transfer(
     report: Report<'_>,
 ) -> Result<(), MirrorError> {
     report(format!("writing topic '{}'", to.name));
-    to.logs().await?;
-    for ((partition, log), range) in to.partitions().into_iter().zip(from).zip(ranges) {
+    let copies = to.partitions().into_iter().zip(to.logs().await?);
+    for (((partition, copy), log), range) in copies.zip(from).zip(ranges) {
+        let first = range.start.max(log.offsets.start).min(range.end);
+        let has_earlier = copy.read(0..first).next().await?.is_some();
+        let log_start = if has_earlier { copy.offsets.start } else { first };
         let mut reached = None;
         loop {
             let end = to.append(&partition, to.probe()?, Vec::new()).await?;
-            match extend(log, to, &partition, range, end, report).await {
+            match extend(log, to, &partition, range, log_start, end, report).await {
                 // A response was lost, or another command writes the same batches.
                 Err(MirrorError::Client(error))
                     if error.code() == Some(mirror::WRONG_END) && reached < Some(end) =>
@@ -142,15 +152,15 @@ async fn extend(
     to: &Topic,
     partition: &TopicPartition,
     range: &Range<Offset>,
+    log_start: Offset,
     mut end: Offset,
     report: Report<'_>,
 ) -> Result<(), MirrorError> {
     if end.max(from.offsets.end) < range.end {
         return Err(topic::changed(&to.name).into());
     }
-    let log_start = range.start.max(from.offsets.start).min(range.end);
     let mut cursor = from.read(end.max(range.start)..range.end);
-    let (mut next, mut reported) = (cursor.next().await?, to.mirror.clock().monotonic());
+    let (mut next, mut reported) = (cursor.next().await?, to.target.endpoint.clock().monotonic());
     while end < range.end {
         let mut batches: Vec<u8> = Vec::new();
         while let Some((_, batch)) =
@@ -162,8 +172,8 @@ async fn extend(
         let advance_to = if next.is_none() { range.end } else { 0 };
         let tag = MirrorAppend { expected_end: Some(end), advance_to, log_start, ..to.probe()? };
         end = to.append(partition, tag, batches).await?;
-        if to.mirror.clock().monotonic() >= reported + PROGRESS_INTERVAL {
-            reported = to.mirror.clock().monotonic();
+        if to.target.endpoint.clock().monotonic() >= reported + PROGRESS_INTERVAL {
+            reported = to.target.endpoint.clock().monotonic();
             report(format!("{partition} is at offset {end} of {}", range.end));
         }
     }
@@ -181,23 +191,35 @@ pub(super) async fn verify(
     let copies = to.logs().await?;
     for (index, (log, range)) in from.iter().zip(ranges).enumerate() {
         let copy = copies.get(index).ok_or_else(|| topic::changed(&to.name))?;
-        let (mut originals, mut copied) = (log.read(range.clone()), copy.read(range.clone()));
-        while let Some(batch) = originals.next().await? {
-            let mut is_found = batch.0.record_count == 0;
-            while !is_found && let Some(other) = copied.next().await? {
-                // The original may have been compacted since.
-                is_found = other.0.base_offset == batch.0.base_offset
-                    && other.0.record_count >= batch.0.record_count
-                    && compare(&batch, &other)? != Comparison::Different;
-            }
-            if !is_found {
-                return Err(MirrorError::Rejected(format!(
-                    "partition {index} of topic '{0}' lacks offset {1}, so the original is kept; delete '{0}', and \
-                     run the command again",
-                    to.name, batch.0.base_offset
-                )));
-            }
+        if let Some(offset) = first_missing(log, copy, range.clone()).await? {
+            return Err(MirrorError::Rejected(format!(
+                "partition {index} of topic '{0}' lacks offset {offset}, so the original is kept; delete '{0}', and \
+                 run the command again",
+                to.name
+            )));
         }
     }
     Ok(())
+}
+
+/// The offset of the first batch in a range of `log` that `copy` lacks.
+pub(super) async fn first_missing(
+    log: &Log,
+    copy: &Log,
+    range: Range<Offset>,
+) -> Result<Option<Offset>, MirrorError> {
+    let (mut originals, mut copied) = (log.read(range.clone()), copy.read(range));
+    while let Some(batch) = originals.next().await? {
+        let mut is_found = batch.0.record_count == 0;
+        while !is_found && let Some(other) = copied.next().await? {
+            // The original may have been compacted since.
+            is_found = other.0.base_offset == batch.0.base_offset
+                && other.0.record_count >= batch.0.record_count
+                && compare(&batch, &other)? != Comparison::Different;
+        }
+        if !is_found {
+            return Ok(Some(batch.0.base_offset));
+        }
+    }
+    Ok(None)
 }

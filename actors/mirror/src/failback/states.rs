@@ -70,6 +70,11 @@ impl Half {
         }
     }
 
+    /// A topic of the primary that is deleted for its replacement.
+    pub(super) fn being_replaced() -> Self {
+        Self { role: Some(Role::Primary), ..Self::default() }
+    }
+
     pub(super) fn is_writable(&self) -> bool {
         matches!(self.state, State::Plain | State::Promoted | State::ForeignPromoted)
     }
@@ -118,8 +123,8 @@ enum Evidence {
 fn evidence(from: &Half, to: &Half) -> Option<Evidence> {
     match (from.state, to.state) {
         (_, State::Held) => Some(Evidence::Proof),
-        (State::Copy, _) => {
-            (to.is_writable() && from.role == Some(Role::Primary)).then_some(Evidence::Proof)
+        (State::Copy | State::Absent, _) if from.role == Some(Role::Primary) => {
+            to.is_writable().then_some(Evidence::Proof)
         }
         (State::Promoted, State::Promoted) => {
             // Offsets only rise, so the later promotion has the higher end.

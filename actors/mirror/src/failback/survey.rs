@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use odeon_client::ClientError;
 
+use super::replace::Leftover;
 use super::states::{self, Both, Half};
 use crate::topics::{Pair, TOPICS_PER_SURVEY, pairs};
 use crate::{Mirror, MirrorError};
@@ -21,15 +22,22 @@ impl Survey {
     pub(super) async fn read(back: &Mirror) -> Result<Self, ClientError> {
         let (standby, primary) = (&back.source, &back.target.endpoint);
         let mut all = standby.cluster().await?.topics();
-        all.extend(primary.cluster().await?.topics());
+        let at_primary = primary.cluster().await?.topics();
+        let listed = Vec::from_iter(at_primary.iter().map(|topic| topic.name.to_string()));
+        let leftovers = Box::pin(Leftover::among(&back.target, &listed)).await?;
+        all.extend(at_primary);
         let mut names = BTreeSet::from_iter(all.iter().map(|topic| &*topic.name));
         names.retain(|name| back.config.selects_topic(name));
         let mut topics = Vec::new();
         for names in Vec::from_iter(names).chunks(TOPICS_PER_SURVEY) {
             for Pair { name, source, copy } in pairs(back, names).await? {
+                let mut fresh = leftovers.iter().filter_map(|one| one.fresh.as_ref());
+                let is_replaced =
+                    fresh.any(|one| one.name == name && one.source.cluster_id == standby.id);
+                let absent = if is_replaced { Half::being_replaced() } else { Half::default() };
                 topics.push(Both {
                     name,
-                    primary: copy?.map(|side| Half::of(&side, &standby.id)).unwrap_or_default(),
+                    primary: copy?.map_or(absent, |side| Half::of(&side, &standby.id)),
                     standby: source?.map(|side| Half::of(&side, &primary.id)).unwrap_or_default(),
                 });
             }

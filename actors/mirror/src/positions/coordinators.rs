@@ -91,6 +91,18 @@ impl Coordinators {
         self.endpoint.call_up_to(Some(broker), newest, request).await
     }
 
+    /// Reads the groups with these ids, or else all, and fails if any cannot be read.
+    pub(crate) async fn read_all(&self, ids: Option<&[String]>) -> Result<Vec<Group>, ClientError> {
+        let mut listed = self.list().await?;
+        if let Some(ids) = ids {
+            let wanted = |id: &String| (id.clone(), listed.get(id).copied().unwrap_or_default());
+            listed = ids.iter().map(wanted).collect();
+        }
+        let groups = self.read(listed, false).await?;
+        let error = groups.iter().find_map(|group| group.error.clone());
+        error.map_or(Ok(groups), Err)
+    }
+
     /// Lists all groups that the client may describe. Fails if a coordinator is known to be offline.
     pub(crate) async fn list(&self) -> Result<BTreeMap<String, Listed>, ClientError> {
         let cluster = self.endpoint.cluster().await?;

@@ -123,7 +123,7 @@ pub(crate) fn check(
     Err(rejection(format!("{action} '{name}'"), ErrorCode::from_code(code), message))
 }
 
-pub(super) fn no_result(action: &str, name: &str) -> ClientError {
+pub(crate) fn no_result(action: &str, name: &str) -> ClientError {
     let message = "the broker's response has no result for it".to_owned();
     rejection(format!("{action} '{name}'"), ErrorCode::UnknownServerError, Some(message))
 }

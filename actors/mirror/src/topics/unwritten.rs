@@ -9,14 +9,11 @@ use std::collections::BTreeMap;
 use odeon_client::{ClientError, ConfigChange, NewTopic};
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{ERROR, MirrorSource, MirrorState, ORIGIN, SOURCE, STATE};
-use odeon_protocol::messages::DeleteTopicsRequest;
-use odeon_protocol::messages::delete_topics_request::DeleteTopicState;
 
 use super::plan::Side;
 use super::settings::is_chosen_locally;
 use super::{SHORT_INTERVAL, planner, survey};
 use crate::endpoint::LATEST;
-use crate::positions::requests::check;
 use crate::positions::transitions::{self, Release};
 use crate::promote::hand_over::REGISTRY_OWNER;
 use crate::target::partitions;
@@ -86,15 +83,8 @@ pub(super) async fn settle(
         tracing::info!(topic = name, "the mirror made an empty topic of the target the copy");
         return Ok(None);
     }
-    // The id protects a copy that has replaced the topic. The controller reserves the name.
-    let request = DeleteTopicsRequest {
-        topics: vec![DeleteTopicState { name: None, topic_id: copy.id, ..Default::default() }],
-        timeout_ms: mirror.target.endpoint.timeout_ms(),
-        ..Default::default()
-    };
-    for one in mirror.target.endpoint.call(None, &request).await?.responses {
-        check("delete the empty topic", name, one.error_code, one.error_message)?;
-    }
+    // The controller reserves the name.
+    mirror.target.delete(name, copy.id).await?;
     tracing::info!(topic = name, "the mirror replaces an empty topic of the target with the copy");
     planned.configs = settings.into_iter().collect();
     Ok(Some(planned))

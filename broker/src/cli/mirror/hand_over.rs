@@ -166,9 +166,11 @@ pub(super) async fn failover(args: FailoverArgs) -> Result<(), Failure> {
             "warnings": plan.warnings,
             "partitions": Vec::from_iter(ends),
             "aborted": Vec::from_iter(aborted),
+            "saved": outcome.saved,
         }));
     }
     list(args.execute, &topics, &plan.groups)?;
+    section("Saved records are in", outcome.saved.iter().cloned())?;
     if topics.is_empty() && plan.groups.is_empty() {
         return Ok(());
     }

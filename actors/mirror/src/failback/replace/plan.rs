@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::SCHEMAS;
 use crate::failback::save::topic::Topic;
-use crate::failback::save::{DURABILITY, hold, saved_name};
+use crate::failback::save::{DURABILITY, OF_TOPIC, hold, saved_name};
 use crate::topics::marks::{REPLACES, lists};
 use crate::topics::take_over::Forks;
 use crate::topics::take_over::fork::{align, before_transactions};
@@ -47,7 +47,7 @@ pub(super) async fn is_outdated(
     ends: &[Offset],
 ) -> Result<bool, ClientError> {
     let Some(period_ms) = tombstone_period(source, &topic.side) else { return Ok(false) };
-    let now_ms = topic.mirror.clock().now_ms();
+    let now_ms = topic.target.endpoint.clock().now_ms();
     if now_ms - found.complete_ms(ends.to_vec(), now_ms).await? > period_ms {
         for (theirs, end) in found.theirs.iter().zip(ends) {
             if *end > 0 && theirs.has_gap(*end).await? {
@@ -115,13 +115,18 @@ impl Plan {
         }
         plan.saved_as = (plan.records > 0).then(|| saved_name(&topic.name, side.id));
         plan.complete_ms =
-            found.complete_ms(plan.ends.clone(), topic.mirror.clock().now_ms()).await?;
+            found.complete_ms(plan.ends.clone(), topic.target.endpoint.clock().now_ms()).await?;
         Ok(plan)
     }
 
     /// JSON without commas, so that brokers see one unknown entry of [`OVERRIDES`].
-    pub(super) fn encode(&self) -> String {
+    fn encode(&self) -> String {
         serde_json::json!(self).to_string().replace(',', "|")
+    }
+
+    /// The value of the history topic's [`OVERRIDES`].
+    pub(super) fn entries(&self, topic: &str) -> String {
+        format!("{},{OF_TOPIC}{topic}", self.encode())
     }
 
     pub(super) fn decode(text: &str) -> Option<Self> {

@@ -1,19 +1,20 @@
 //! The steps of a replacement. The history topic exists from the first to the last, and each can be repeated.
 
 use futures_util::FutureExt;
-use odeon_model::mirror::{self, OVERRIDES};
+use odeon_client::ClientError;
+use odeon_model::mirror::{self, MirrorSource, MirrorState, OVERRIDES, origin_of};
 use odeon_model::{ErrorCode, TopicId, TopicPartition};
 
 use super::plan::Plan;
 use crate::failback::save::topic::{Topic, changed};
 use crate::failback::save::{
-    DURABILITY, Report, acls, hold, marks, save, saved_name, transfer, verify,
+    DURABILITY, HISTORY_PREFIX, Report, acls, hold, marks, save, saved_name, transfer, verify,
 };
-use crate::failover::HISTORY_PREFIX;
-use crate::positions::coordinators::{Coordinators, Kind};
+use crate::positions::coordinators::{Coordinators, Kind, Positions};
 use crate::positions::requests::retry;
-use crate::topics::Side;
-use crate::{Mirror, MirrorConfig, MirrorError, Offsets};
+use crate::topics::marks::entries;
+use crate::topics::{Side, sides};
+use crate::{Mirror, MirrorConfig, MirrorError, Offsets, Target};
 
 pub(super) fn history_name(topic: &str, source: TopicId) -> String {
     format!("{HISTORY_PREFIX}{topic:.180}.{source}")
@@ -21,26 +22,29 @@ pub(super) fn history_name(topic: &str, source: TopicId) -> String {
 
 pub(super) struct Replacement {
     /// It has the original's replicas and settings. As a copy without overrides, it removes no record.
-    history: Topic,
+    pub(super) history: Topic,
     pub(super) plan: Plan,
+    /// The topic that the fresh copy follows.
+    source: MirrorSource,
 }
 
 impl Replacement {
     pub(super) async fn find(
-        mirror: &Mirror,
+        target: &Target,
         name: &str,
-        source: &Side,
+        source: MirrorSource,
     ) -> Result<Option<Self>, MirrorError> {
-        match Topic::find(mirror, &history_name(name, source.id)).await {
+        match Topic::find(target, &history_name(name, source.topic_id)).await {
             // It gets the original's ACLs before it is created.
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
-            history => history?.map(Self::of).transpose(),
+            history => history?.map(|history| Self::of(history, source)).transpose(),
         }
     }
 
-    fn of(history: Topic) -> Result<Self, MirrorError> {
-        match history.side.own.get(OVERRIDES).and_then(|text| Plan::decode(text)) {
-            Some(plan) => Ok(Self { history, plan }),
+    fn of(history: Topic, source: MirrorSource) -> Result<Self, MirrorError> {
+        let plan = entries(&history.side.own).find_map(Plan::decode);
+        match plan {
+            Some(plan) => Ok(Self { history, plan, source }),
             None => Err(MirrorError::Rejected(format!(
                 "topic '{}' lacks the plan of a failback; save its records, and delete it",
                 history.name
@@ -50,28 +54,63 @@ impl Replacement {
 
     /// If another command was faster, its plan applies.
     pub(super) async fn begin(
+        mirror: &Mirror,
         original: &Topic,
         source: &Side,
         plan: &Plan,
     ) -> Result<Self, MirrorError> {
-        let (mirror, name) = (&original.mirror, history_name(&original.name, source.id));
+        let (target, name) = (&original.target, history_name(&original.name, source.id));
         let mut settings = original.side.own.clone();
-        settings.retain(|key, _| !key.starts_with(mirror::PREFIX) || key == mirror::ORIGIN);
-        settings.extend(marks(&mirror.target.endpoint.id, original.side.id));
-        settings.insert(OVERRIDES.to_owned(), plan.encode());
-        acls::copy(mirror, &original.name, &name).await?;
+        settings.retain(|key, _| !key.starts_with(mirror::PREFIX));
+        settings.insert(mirror::ORIGIN.to_owned(), origin_of(&source.own, source.id).to_string());
+        // A failover learns the id of the lost cluster from this.
+        settings.extend(marks(&mirror.source.id, original.side.id));
+        settings.insert(OVERRIDES.to_owned(), plan.entries(&original.name));
+        acls::copy(target, &original.name, &name).await?;
         original.create_like(&name, original.side.partition_count, settings).await?;
-        Self::of(Topic::wait_for(mirror, &name, &|_| true).await?)
+        Self::of(Topic::wait_for(target, &name, &|_| true).await?, super::source_of(mirror, source))
     }
 
+    /// Reads a topic's settings in one request with the history topic's, so they are no older than its creation.
+    async fn read_after_history(&self, name: &str) -> Result<Side, ClientError> {
+        let (history, cluster) = (&self.history, &self.history.target.endpoint);
+        let attempt = || async {
+            let mut both = sides(cluster, &[history.name.as_str(), name]).await?;
+            let topic = both.pop().transpose()?.flatten();
+            let shown = both.pop().transpose()?.flatten().map(|side| side.id);
+            // A failover is about to promote a sealed topic, or to finish this replacement.
+            let topic =
+                topic.filter(|side| MirrorState::of(&side.own) != Some(MirrorState::Sealed));
+            topic.filter(|_| shown == Some(history.side.id)).ok_or_else(|| changed(name))
+        };
+        retry(cluster, || attempt().boxed()).await
+    }
+
+    /// Whether a failover has sealed the original before the history topic existed, and has promoted it.
+    pub(super) fn is_overtaken(&self, topic: &Side) -> bool {
+        topic.id.to_string() == self.plan.id
+            && MirrorState::of(&topic.own) == Some(MirrorState::Promoted)
+            && !self.plan.is_fresh(&topic.own)
+    }
+
+    /// Deletes the history topic in that case. No command uses it later, because each does this before its fence.
+    pub(super) async fn abandon_if_promoted(&self, name: &str) -> Result<bool, ClientError> {
+        let is_overtaken = self.is_overtaken(&self.read_after_history(name).await?);
+        if is_overtaken {
+            self.history.delete_with_acls().await?;
+        }
+        Ok(is_overtaken)
+    }
+
+    /// `source` is `None` if it is lost.
     pub(super) async fn finish(
         &self,
         name: &str,
-        source: &Side,
+        source: Option<&Side>,
         report: Report<'_>,
     ) -> Result<(), MirrorError> {
-        let (mirror, plan) = (&self.history.mirror, &self.plan);
-        let fresh = match Topic::find(mirror, name).await? {
+        let (target, plan) = (&self.history.target, &self.plan);
+        let fresh = match Topic::find(target, name).await? {
             Some(topic) if plan.is_fresh(&topic.side.own) => topic,
             other => self.recreate(other, name, source, report).boxed().await?,
         };
@@ -81,8 +120,7 @@ impl Replacement {
         self.check_complete(&fresh).await?;
         self.copy_positions(&self.history, &fresh).boxed().await?;
         fresh.alter(vec![(DURABILITY.to_owned(), plan.durability.clone())]).await?;
-        self.history.delete().await?;
-        acls::remove(mirror, &self.history.name).await?;
+        self.history.delete_with_acls().await?;
         if fresh.side.own.get(mirror::ERROR) == Some(&hold()) {
             fresh.alter(vec![(mirror::ERROR.to_owned(), None)]).await?;
         }
@@ -93,17 +131,22 @@ impl Replacement {
     async fn remove(
         &self,
         old: &Topic,
-        source: &Side,
+        source: Option<&Side>,
         report: Report<'_>,
     ) -> Result<(), MirrorError> {
         let (history, plan) = (&self.history, &self.plan);
         let is_original = old.side.id.to_string() == plan.id;
+        // Once this check has passed, any failover sees the history topic, and does not make `old` writable.
+        if !super::is_read_only(&self.read_after_history(&old.name).await?) {
+            self.abandon_if_promoted(&old.name).await?;
+            return Err(changed(&old.name).into());
+        }
         // A copier has created it since the deletion, so the source has all its records.
-        if !is_original && super::follows(&old.side, source) {
+        if !is_original && source.is_some_and(|source| super::follows(&old.side, source)) {
             self.check_complete(history).await?;
             return Ok(old.delete().await?);
         }
-        super::confirm_fence(old, source).boxed().await?;
+        super::confirm_fence(old).boxed().await?;
         let logs = old.logs().await?;
         let firsts = if is_original { plan.firsts.as_slice() } else { &[] };
         save(old, &logs, firsts, saved_name(&old.name, old.side.id), report).boxed().await?;
@@ -131,27 +174,28 @@ impl Replacement {
         &self,
         old: Option<Topic>,
         name: &str,
-        source: &Side,
+        source: Option<&Side>,
         report: Report<'_>,
     ) -> Result<Topic, MirrorError> {
-        let (history, plan, mirror) = (&self.history, &self.plan, &self.history.mirror);
+        let (history, plan, target) = (&self.history, &self.plan, &self.history.target);
         match &old {
             Some(old) => self.remove(old, source, report).boxed().await?,
             None => self.check_complete(history).await?,
         }
         let mut settings = history.side.own.clone();
-        settings.extend(marks(&mirror.source.id, source.id));
+        settings.extend(marks(&self.source.cluster_id, self.source.topic_id));
         plan.restore(&mut settings);
-        let count = history.side.partition_count.min(source.partition_count);
+        let count =
+            history.side.partition_count.min(source.map_or(i32::MAX, |one| one.partition_count));
         if !history.create_like(name, count, settings).await? {
             return Err(changed(name).into());
         }
         let deleted = old.map(|old| old.side.id);
         let is_fresh = |side: &Side| Some(side.id) != deleted && plan.is_fresh(&side.own);
-        Ok(Topic::wait_for(mirror, name, &is_fresh).await?)
+        Ok(Topic::wait_for(target, name, &is_fresh).await?)
     }
 
-    async fn check_complete(&self, topic: &Topic) -> Result<(), MirrorError> {
+    pub(super) async fn check_complete(&self, topic: &Topic) -> Result<(), MirrorError> {
         let logs = topic.logs().await?;
         if logs.iter().zip(&self.plan.ends).all(|(log, end)| log.offsets.end >= *end) {
             return Ok(());
@@ -163,33 +207,30 @@ impl Replacement {
         )))
     }
 
-    /// A deletion removes the groups' offsets in the topic, and the copier restores only those of mirrored groups.
+    /// A deletion removes the groups' offsets in the topic, and the source may be lost before it restores any.
     async fn copy_positions(&self, from: &Topic, to: &Topic) -> Result<(), MirrorError> {
-        let target = &from.mirror.target;
+        let target = &from.target;
         let (coordinators, admin) = (Coordinators::new(&target.endpoint), target.endpoint.admin());
-        let mut listed = retry(&target.endpoint, || coordinators.list().boxed()).await?;
-        for group in target.groups(&MirrorConfig::default()).boxed().await? {
-            if group.state.is_read_only() {
-                listed.remove(&group.id);
-            }
-        }
-        let read = || async {
-            let groups = coordinators.read(listed.clone(), false).boxed().await?;
-            let error = groups.iter().find_map(|group| group.error.clone());
-            error.map_or(Ok(groups), Err)
-        };
-        let groups = retry(&target.endpoint, read).await?;
-        for group in groups {
-            let mut offsets = Offsets::new();
+        let mut mirrored = target.groups(&MirrorConfig::default()).boxed().await?;
+        mirrored.retain(|group| group.state.is_read_only());
+        let groups = retry(&target.endpoint, || coordinators.read_all(None).boxed()).await?;
+        for mut group in groups {
+            let (mut offsets, mut positions) = (Offsets::new(), Positions::new());
             for (one, first) in to.partitions().into_iter().zip(&self.plan.firsts) {
                 let position =
-                    group.positions.get(&TopicPartition::new(&*from.name, one.partition));
-                offsets.extend(
-                    position.filter(|at| at.offset >= 0).map(|at| (one, at.offset.min(*first))),
-                );
+                    group.positions.remove(&TopicPartition::new(&*from.name, one.partition));
+                if let Some(mut position) = position.filter(|at| at.offset >= 0) {
+                    position.offset = position.offset.min(*first);
+                    offsets.insert(one.clone(), position.offset);
+                    positions.insert(one, position);
+                }
             }
-            match group.listed.kind {
+            let state = mirrored.iter().find(|one| one.id == group.id).map(|one| one.state);
+            match (group.listed.kind, state) {
                 _ if offsets.is_empty() => {}
+                (kind, Some(state)) => {
+                    coordinators.commit(&group.id, kind, &positions, state).boxed().await?
+                }
                 _ if group.listed.has_members => {
                     return Err(MirrorError::Rejected(format!(
                         "group '{}' is not mirrored, and would lose its offsets in topic '{}'; stop its members, and \
@@ -197,7 +238,9 @@ impl Replacement {
                         group.id, from.name
                     )));
                 }
-                Kind::Share => admin.alter_share_group_offsets(&group.id, &offsets).boxed().await?,
+                (Kind::Share, None) => {
+                    admin.alter_share_group_offsets(&group.id, &offsets).boxed().await?
+                }
                 _ => admin.alter_group_offsets(&group.id, &offsets).boxed().await?,
             }
         }

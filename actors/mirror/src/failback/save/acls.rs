@@ -7,7 +7,7 @@ use odeon_client::{
 use odeon_model::ErrorCode;
 use odeon_model::acl::{AclPatternFilter, EVERY_PRINCIPAL, WILDCARD};
 
-use crate::{Mirror, MirrorError};
+use crate::{MirrorError, Target};
 
 fn filter(name: &str, pattern: AclPatternFilter) -> AclFilter {
     AclFilter {
@@ -18,9 +18,8 @@ fn filter(name: &str, pattern: AclPatternFilter) -> AclFilter {
     }
 }
 
-async fn matching(mirror: &Mirror, name: &str) -> Result<Vec<Acl>, ClientError> {
-    match mirror.target.endpoint.admin().acls(&filter(name, AclPatternFilter::Match)).boxed().await
-    {
+async fn matching(target: &Target, name: &str) -> Result<Vec<Acl>, ClientError> {
+    match target.endpoint.admin().acls(&filter(name, AclPatternFilter::Match)).boxed().await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(Vec::new()),
         result => result,
     }
@@ -28,11 +27,11 @@ async fn matching(mirror: &Mirror, name: &str) -> Result<Vec<Acl>, ClientError> 
 
 /// Returns the rules that `name` lacks. Fails if more principals could read it than `original`.
 pub(crate) async fn missing(
-    mirror: &Mirror,
+    target: &Target,
     original: &str,
     name: &str,
 ) -> Result<Vec<Acl>, MirrorError> {
-    let (rules, existing) = (matching(mirror, original).await?, matching(mirror, name).await?);
+    let (rules, existing) = (matching(target, original).await?, matching(target, name).await?);
     plan(rules, &existing, name).map_err(|acl| {
         MirrorError::Rejected(format!(
             "the ACL `{acl}` would expose the records of topic '{original}' in '{name}'; remove it, or allow its \
@@ -62,18 +61,18 @@ fn plan<'a>(mut rules: Vec<Acl>, existing: &'a [Acl], name: &str) -> Result<Vec<
     Ok(rules)
 }
 
-pub(crate) async fn copy(mirror: &Mirror, original: &str, name: &str) -> Result<(), MirrorError> {
-    let rules = missing(mirror, original, name).await?;
+pub(crate) async fn copy(target: &Target, original: &str, name: &str) -> Result<(), MirrorError> {
+    let rules = missing(target, original, name).await?;
     if !rules.is_empty() {
-        mirror.target.endpoint.admin().create_acls(&rules).boxed().await?;
+        target.endpoint.admin().create_acls(&rules).boxed().await?;
     }
     Ok(())
 }
 
-pub(crate) async fn remove(mirror: &Mirror, name: &str) -> Result<(), ClientError> {
-    if !matching(mirror, name).await?.is_empty() {
+pub(crate) async fn remove(target: &Target, name: &str) -> Result<(), ClientError> {
+    if !matching(target, name).await?.is_empty() {
         let own = [filter(name, AclPatternFilter::Only(AclPatternType::Literal))];
-        mirror.target.endpoint.admin().delete_acls(&own).boxed().await?;
+        target.endpoint.admin().delete_acls(&own).boxed().await?;
     }
     Ok(())
 }

@@ -1,58 +1,55 @@
 //! A topic of the target that a failback creates, fills or deletes.
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use odeon_client::{ClientError, NewTopic};
 use odeon_model::config::{ConfigMap, REMOTE_OWNER};
 use odeon_model::mirror::{self, MirrorAppend, MirrorSource, MirrorState};
 use odeon_model::{ErrorCode, Offset, TopicPartition};
-use odeon_protocol::messages::DeleteTopicsRequest;
-use odeon_protocol::messages::delete_topics_request::DeleteTopicState;
 
-use crate::Mirror;
 use crate::endpoint::rejection;
-use crate::positions::requests::{Changes, TOPIC, alter, check, retry, validate};
+use crate::positions::requests::{Changes, TOPIC, alter, retry, validate};
 use crate::target::{Append, partitions};
 use crate::topics::take_over::log::{Log, fetch};
 use crate::topics::{Side, sides};
+use crate::{MirroredTopic, Target};
 
 pub(crate) struct Topic {
-    pub(crate) mirror: Mirror,
+    pub(crate) target: Target,
     pub(crate) name: String,
     pub(crate) side: Side,
 }
 
 impl Topic {
     /// Returns `None` only if the controller confirms that, because a broker's metadata can be stale.
-    pub(crate) async fn find(mirror: &Mirror, name: &str) -> Result<Option<Self>, ClientError> {
-        let target = &mirror.target.endpoint;
+    pub(crate) async fn find(target: &Target, name: &str) -> Result<Option<Self>, ClientError> {
+        let cluster = &target.endpoint;
         let attempt = || async {
-            if let Some(side) = sides(target, &[name]).await?.pop().transpose()?.flatten() {
+            if let Some(side) = sides(cluster, &[name]).await?.pop().transpose()?.flatten() {
                 return Ok(Some(side));
             }
             let change = [(name.to_owned(), vec![(mirror::ERROR.to_owned(), None)])];
-            match validate(target, TOPIC, &change).await {
+            match validate(cluster, TOPIC, &change).await {
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
                 result => result.and(Err(changed(name))),
             }
         };
-        let side = retry(target, || attempt().boxed()).await?;
-        Ok(side.map(|side| Self { mirror: mirror.clone(), name: name.to_owned(), side }))
+        let side = retry(cluster, || attempt().boxed()).await?;
+        Ok(side.map(|side| Self { target: target.clone(), name: name.to_owned(), side }))
     }
 
     /// Waits briefly until a broker shows the result of a change.
     pub(crate) async fn wait_for(
-        mirror: &Mirror,
+        target: &Target,
         name: &str,
         test: &(dyn Fn(&Side) -> bool + Sync),
     ) -> Result<Self, ClientError> {
         let attempt = || async {
-            Self::find(mirror, name)
+            Self::find(target, name)
                 .await?
                 .filter(|one| test(&one.side))
                 .ok_or_else(|| changed(name))
         };
-        retry(&mirror.target.endpoint, attempt).await
+        retry(&target.endpoint, attempt).await
     }
 
     /// Creates a topic on the replicas of this one's first `count` partitions. Returns `false` if the name is taken.
@@ -62,7 +59,7 @@ impl Topic {
         count: i32,
         mut settings: ConfigMap,
     ) -> Result<bool, ClientError> {
-        let target = &self.mirror.target.endpoint;
+        let target = &self.target.endpoint;
         let metadata = target.metadata(vec![&*self.name]).boxed().await?;
         let mut topic = NewTopic::named(name);
         for one in &metadata.topic(&self.name)?.partitions {
@@ -83,30 +80,17 @@ impl Topic {
         }
     }
 
-    /// Deletes by id, so that a late request spares a newer topic with this name.
     pub(crate) async fn delete(&self) -> Result<(), ClientError> {
-        let target = &self.mirror.target.endpoint;
-        let request = DeleteTopicsRequest {
-            topics: vec![DeleteTopicState {
-                name: None,
-                topic_id: self.side.id,
-                ..Default::default()
-            }],
-            timeout_ms: target.timeout_ms() / 2,
-            ..Default::default()
-        };
-        let attempt = || async {
-            match target.call(None, &request).await?.responses.pop() {
-                Some(one) if one.error_code == ErrorCode::UnknownTopicId.code() => Ok(()),
-                Some(one) => check("delete topic", &self.name, one.error_code, one.error_message),
-                None => Err(changed(&self.name)),
-            }
-        };
-        retry(target, attempt).boxed().await
+        self.target.delete(&self.name, self.side.id).boxed().await
+    }
+
+    pub(crate) async fn delete_with_acls(&self) -> Result<(), ClientError> {
+        self.delete().await?;
+        super::acls::remove(&self.target, &self.name).await
     }
 
     pub(crate) async fn alter(&self, changes: Changes) -> Result<(), ClientError> {
-        alter(&self.mirror.target.endpoint, TOPIC, &[(self.name.clone(), changes)]).boxed().await
+        alter(&self.target.endpoint, TOPIC, &[(self.name.clone(), changes)]).boxed().await
     }
 
     pub(crate) fn partitions(&self) -> Vec<TopicPartition> {
@@ -115,7 +99,7 @@ impl Topic {
 
     /// Waits until each leader has the topic with this id, because offsets and appends are requested by name.
     pub(crate) async fn logs(&self) -> Result<Vec<Log>, ClientError> {
-        let target = &self.mirror.target.endpoint;
+        let target = &self.target.endpoint;
         for one in self.partitions() {
             match retry(target, || fetch(target, &one, self.side.id, 0, false).boxed()).await {
                 Err(error) if error.code() != Some(ErrorCode::OffsetOutOfRange) => {
@@ -127,19 +111,24 @@ impl Topic {
         Log::open(target, &self.name, &self.side).await
     }
 
+    pub(crate) fn as_copy(&self) -> Result<MirroredTopic, ClientError> {
+        Ok(MirroredTopic {
+            name: self.name.clone(),
+            partition_count: self.side.partition_count,
+            state: MirrorState::Copying,
+            source: MirrorSource::of(&self.side.own).ok_or_else(|| changed(&self.name))?,
+            error: None,
+        })
+    }
+
     /// The tag of a write that changes nothing.
     pub(crate) fn probe(&self) -> Result<MirrorAppend, ClientError> {
-        let source = MirrorSource::of(&self.side.own).ok_or_else(|| changed(&self.name))?;
-        Ok(MirrorAppend::probe(MirrorState::Copying, source))
+        Ok(MirrorAppend::probe(MirrorState::Copying, self.as_copy()?.source))
     }
 
     /// Returns the committed log ends, and fails unless each leader rejects applications.
     pub(crate) async fn fenced_ends(&self) -> Result<Vec<Offset>, ClientError> {
-        let mut probes = Vec::new();
-        for partition in self.partitions() {
-            probes.push(Append { partition, tag: self.probe()?, batches: Bytes::new() });
-        }
-        Ok(self.mirror.target.append(probes).boxed().await?.into_values().collect())
+        Ok(self.target.probe(&[self.as_copy()?]).boxed().await?.into_values().collect())
     }
 
     /// Returns the committed log end.
@@ -150,7 +139,7 @@ impl Topic {
         batches: Vec<u8>,
     ) -> Result<Offset, ClientError> {
         let append = Append { partition: partition.clone(), tag, batches: batches.into() };
-        let mut ends = self.mirror.target.append(vec![append]).boxed().await?;
+        let mut ends = self.target.append(vec![append]).boxed().await?;
         ends.remove(partition).ok_or_else(|| changed(&self.name))
     }
 }

@@ -1,0 +1,136 @@
+//! A failover at the primary, or a new topic at the standby, while a failback replaces a topic.
+
+use odeon_mirror::failback::{Failback, Options, Step, failback};
+
+use super::*;
+
+/// A line of progress, and the requests that are held back from then on.
+type Stop = (&'static str, fn(&str, ApiKey) -> bool);
+
+const BEFORE_HISTORY: Stop = ("looking for records", |_, api| api == ApiKey::CreateTopics);
+const BEFORE_DELETE: Stop = ("replacing topic", |_, api| api == ApiKey::DeleteTopics);
+const AFTER_DELETE: Stop = ("replacing topic", |_, api| api == ApiKey::CreateTopics);
+const BEFORE_REFILL: Stop = ("writing topic 'orders'", |_, api| api == ApiKey::Produce);
+const BEFORE_COPY: Stop = ("copying the standby's new", |_, api| api == ApiKey::Produce);
+
+fn consent() -> MirrorConfig {
+    MirrorConfig { accepted: ["diverged:orders".to_owned()].into(), ..MirrorConfig::default() }
+}
+
+fn execute() -> Options {
+    Options { execute: true, ..Options::default() }
+}
+
+fn reversed(pair: &Pair) -> Pair {
+    Pair { source: pair.target.clone(), target: pair.source.clone() }
+}
+
+async fn names(cluster: &TestCluster, prefix: &str) -> Vec<String> {
+    let all = client(cluster).await.admin().cluster().await.unwrap().topics();
+    all.iter().map(|one| one.name.to_string()).filter(|name| name.starts_with(prefix)).collect()
+}
+
+/// Lets `orders` diverge, and runs a failback until it waits at the stop.
+async fn fail_back_until(pair: &Pair, policy: &str, (line, is_control): Stop) -> Process {
+    drop(copy_first_order(pair, &[("cleanup.policy", policy)]).await);
+    pair.hand_over(HandOver::Failover).await;
+    pair.source.topic("orders").produce(0, "never copied").await;
+    pair.target.topic("orders").produce(0, "at the standby").await;
+    let (mode, modes) = watch::channel(Mode::Up);
+    let [source, target] = [&pair.source, &pair.target].map(|cluster| {
+        Machine { is_control, ..Machine::new("failback", cluster, modes.clone()) }.client_config()
+    });
+    let (clients, switch) = (Clients { source, target }, mode.clone());
+    let task = TaskGuard::spawn(Box::pin(async move {
+        let report = |_: Step, detail: &str| {
+            if detail.starts_with(line) {
+                switch.send_replace(Mode::CutOffFromControl);
+            }
+        };
+        let mirror = Box::pin(clients.mirror(consent())).await.unwrap();
+        Box::pin(failback(&mirror, &execute(), &report)).await.unwrap_err();
+    }));
+    pair.until(line, || async { *modes.borrow() != Mode::Up }).await;
+    pair.sleep(2 * SECOND).await;
+    Process { mode, task }
+}
+
+async fn fail_back(pair: &Pair, config: MirrorConfig) -> Failback {
+    let (source, target) = (client(&pair.source).await, client(&pair.target).await);
+    let mirror = Mirror::new(source, target, config).await.unwrap();
+    Box::pin(failback(&mirror, &execute(), &|_, _| {})).await.unwrap()
+}
+
+#[test]
+fn a_failover_at_the_primary_restores_a_topic_that_was_being_replaced() {
+    for (stop, policy, expected) in [
+        (AFTER_DELETE, "compact", &["first", "never copied", "new"][..]),
+        (BEFORE_REFILL, "delete", &["first", "new"][..]),
+        (BEFORE_COPY, "compact", &["first", "never copied", "new"][..]),
+    ] {
+        simulate(async move |pair| {
+            let primary = &pair.source;
+            drop(Box::pin(fail_back_until(&pair, policy, stop)).await);
+            pair.target.kill(1);
+            let target = Target::new(client(primary).await).await.unwrap();
+            let (config, all) = (MirrorConfig::default(), Part::default());
+            let plan = Box::pin(Failover::plan(&target, &config, &all)).await.unwrap();
+            let (saved, warnings) = (names(primary, "__saved.").await, plan.warnings.concat());
+            assert!(warnings.contains("restores it") && warnings.contains(&saved[0]), "{warnings}");
+            assert_eq!(Box::pin(plan.execute(&target)).await.unwrap().saved, saved);
+
+            primary.topic("orders").produce(0, "new").await;
+            assert_eq!(values(primary, "orders").await, expected);
+            assert_eq!(primary.topic(&saved[0]).fetch(0, 1).await, ["never copied"]);
+            assert_eq!(committed(primary).await, Some(1));
+            commit(primary, 2).await;
+            assert!(names(primary, "__odeon_history.").await.is_empty());
+            let (image, orders) = (primary.image(1).unwrap(), ConfigResource::topic("orders"));
+            assert_eq!(&**image.config_value(&orders, "cleanup.policy").unwrap(), policy);
+        });
+    }
+}
+
+#[test]
+fn a_failback_that_resumes_after_a_failover_deletes_no_new_record() {
+    for (stop, expected) in [
+        (BEFORE_HISTORY, &["first", "never copied", "new"][..]),
+        (BEFORE_DELETE, &["first", "new"][..]),
+    ] {
+        simulate(async move |pair| {
+            let late = Box::pin(fail_back_until(&pair, "delete", stop)).await;
+            reversed(&pair).hand_over(HandOver::Failover).await;
+            pair.source.topic("orders").produce(0, "new").await;
+            late.set(Mode::Up);
+            pair.sleep(3 * SECOND).await;
+            assert_eq!(values(&pair.source, "orders").await, expected);
+            assert!(names(&pair.source, "__odeon_history.").await.is_empty());
+        });
+    }
+}
+
+#[test]
+fn a_topic_that_the_standby_recreates_after_the_fence_is_replaced_with_consent() {
+    for stop in [BEFORE_HISTORY, AFTER_DELETE] {
+        simulate(async move |pair| {
+            let (primary, standby) = (&pair.source, &pair.target);
+            drop(Box::pin(fail_back_until(&pair, "delete", stop)).await);
+            client(standby).await.admin().delete_topics(&["orders"]).await.unwrap();
+            standby.create_topic("orders", 1, 1).await.produce(0, "recreated").await;
+            commit(standby, 1).await;
+            let rejected = Box::pin(fail_back(&pair, MirrorConfig::default())).await;
+            assert!(!rejected.is_done && rejected.accept == ["diverged:orders"], "{rejected:?}");
+            let result = Box::pin(fail_back(&pair, consent())).await;
+            assert!(result.is_done, "{result:?}");
+
+            assert_eq!(values(primary, "orders").await, ["recreated"]);
+            let mut saved = BTreeSet::new();
+            for name in names(primary, "__saved.").await {
+                let start = primary.client("tester").offset(1, &name, 0, -2).await.unwrap();
+                saved.extend(primary.topic(&name).fetch(0, start).await);
+            }
+            assert_eq!(Vec::from_iter(saved), ["first", "never copied"]);
+            assert!(names(primary, "__odeon_history.").await.is_empty());
+        });
+    }
+}
