@@ -22,6 +22,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const REPORTS_PER_MERGE: u64 = 12;
 /// The first report waits for the first comparison of the topics.
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(2);
+/// It also waits for the stored report, which can take long on a slow link.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// `status` and health must be able to read the reports while a node is down.
 const REPORT_REPLICAS: i16 = 3;
 /// Small segments keep the topic short for its readers.
@@ -160,16 +162,28 @@ async fn report(mirror: Mirror, progress: Progress) {
     let mut producer = None;
     let mut written = 0_u64;
     loop {
+        let mut problem = None;
         if written.is_multiple_of(REPORTS_PER_MERGE) {
-            // Without the right to read the topic, only this copier's skipped offsets are reported.
-            let stored = mirror.target.endpoint.admin().mirror_reports(REPORT_INTERVAL).await;
-            if let Some(stored) = stored.into_iter().flatten().find(|one| one.key() == key) {
-                progress.keep_skipped(stored);
+            let limit = if written == 0 { FIRST_READ_TIMEOUT } else { REPORT_INTERVAL };
+            match mirror.target.endpoint.admin().mirror_reports(limit).await {
+                Ok(all) => {
+                    if let Some(stored) = all.into_iter().find(|one| one.key() == key) {
+                        progress.keep_skipped(stored);
+                    }
+                }
+                // A write would erase the only record of the offsets that a predecessor has skipped.
+                Err(error) if written == 0 => {
+                    problem = Some(request_problem(None, "read the stored report", &error));
+                }
+                // A copier that still runs writes its skipped offsets again.
+                Err(_) => {}
             }
         }
-        let error = write_report(&mirror.target, &progress.report(), &mut producer).await.err();
-        written += u64::from(error.is_none());
-        let problem = error.map(|error| request_problem(None, "write the report", &error));
+        if problem.is_none() {
+            let error = write_report(&mirror.target, &progress.report(), &mut producer).await.err();
+            written += u64::from(error.is_none());
+            problem = error.map(|error| request_problem(None, "write the report", &error));
+        }
         progress.set_problems(Area::Reporter, problem.into_iter().collect());
         mirror.clock().sleep(REPORT_INTERVAL).await;
     }

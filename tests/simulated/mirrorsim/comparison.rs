@@ -11,6 +11,7 @@ use crate::client_machine::observer;
 
 mod positions;
 mod remedies;
+mod reports;
 
 /// Two clusters that apply ACLs. The source has `orders` and `audit`, in which `billing` has read one record of two.
 struct World {
