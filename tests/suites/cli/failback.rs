@@ -40,16 +40,20 @@ fn the_printed_commands_fail_back_and_end_a_rehearsal() {
 
     let failback =
         format!("odeon mirror failback --from {} -b {}", standby.bootstrap, primary.bootstrap);
-    let plan = run(&failback);
+    let plan = run(&format!("{failback} --timeout 45 --wait 600500ms"));
+    let flags = "--timeout 45 --execute --accept diverged:orders --wait 10m500ms";
+    assert_eq!(plan["command"], format!("{failback} {flags}"));
     assert_eq!(plan["accept"], json!(["diverged:orders"]));
     assert_eq!(plan["groups"], json!(["new"]));
     assert!(plan["notes"].to_string().contains("group 'old' stays at the primary"), "{plan}");
     let result = run(plan["command"].as_str().unwrap());
+    let printed = result["copier_command"].as_str().unwrap();
+    assert!(printed.starts_with(&format!("{copier} --timeout 45")), "{printed}");
     let saved = result["topics"][0]["saved_in"].as_str().unwrap();
     assert_eq!(primary.ok(&format!("consume {saved} --from beginning -e"), ""), "stranded\n");
     assert!(run(&failback)["notes"].to_string().contains(saved));
     primary.ok("produce orders", "c\n");
-    copy(result["copier_command"].as_str().unwrap(), "a\nb\nc\n");
+    copy(printed, "a\nb\nc\n");
 
     // A rehearsal, during which the primary stays in use.
     standby.ok("mirror failover --execute", "");
@@ -68,6 +72,7 @@ fn the_printed_commands_fail_back_and_end_a_rehearsal() {
     });
     let swapped = format!("mirror failback --keep-primary --execute --from {}", primary.bootstrap);
     assert!(standby.fails(&swapped, 1).contains("check the direction"));
-    run(&format!("{failback} --keep-primary --execute"));
+    let result = run(&format!("{failback} --keep-primary --execute"));
+    assert!(!result["copier_command"].to_string().contains("--timeout"), "{result}");
     copy(&copier, &expected);
 }

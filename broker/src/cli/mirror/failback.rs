@@ -21,6 +21,8 @@ const INTERRUPTED: &str =
     "Topics may be left read-only in both clusters. Run the command again to continue.";
 /// The shortest time between two lines on the progress of saving or copying.
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
+/// The default of `--timeout`, which printed commands leave out.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(args: FailbackArgs) -> Result<(), Failure> {
     // The properties are the ordinary mirror's, whose source is the primary, unless their source is what --from names.
@@ -194,7 +196,8 @@ fn execution(args: &FailbackArgs, result: &Failback) -> String {
     for name in args.accepted.accept.iter().chain(&result.accept) {
         line += &format!(" --accept {}", word(name));
     }
-    line.extend(args.wait.map(|wait| format!(" --wait {}s", wait.as_secs())));
+    let wait = args.wait.map(|wait| humantime::format_duration(wait).to_string());
+    line.extend(wait.map(|wait| format!(" --wait {}", wait.replace(' ', ""))));
     line.extend(args.keep_primary.then_some(" --keep-primary"));
     line + if args.follow { " --follow" } else { "" }
 }
@@ -202,12 +205,14 @@ fn execution(args: &FailbackArgs, result: &Failback) -> String {
 /// Secrets that were given with `--set` are left out.
 fn command_line(command: &str, args: &MirrorArgs) -> String {
     let path = |path: &Path| path.display().to_string();
+    let timeout = args.target.timeout();
     let mut options = vec![
         ("", args.file.as_deref().map(path)),
         (" --from", args.from.clone()),
         (" -b", args.target.bootstrap.clone()),
         (" --profile", args.target.file.profile.clone()),
         (" --command-config", args.target.file.command_config.as_deref().map(path)),
+        (" --timeout", (timeout != DEFAULT_TIMEOUT).then(|| timeout.as_secs().to_string())),
     ];
     for (key, value) in &args.set {
         let endings = ["password", "secret", "token", ".key", "jaas.config"];
