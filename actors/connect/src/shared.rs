@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use odeon_client::{Client, ClientConfig, ClientError, NewTopic};
@@ -42,6 +43,8 @@ pub(crate) struct Shared {
     pub(crate) connection: watch::Sender<Connection>,
     /// Whether a REST request needs the worker to join its group.
     pub(crate) is_needed: watch::Sender<bool>,
+    /// Whether the tasks stop because the control topic has become a mirror's copy.
+    pub(crate) is_fenced: AtomicBool,
     pub(crate) rest: RequestGuards,
     admin: OnceCell<Client>,
     readers: Mutex<BTreeMap<String, Arc<Mutex<PositionReader>>>>,
@@ -102,6 +105,7 @@ impl Shared {
             dead: watch::Sender::new(BTreeSet::new()),
             connection: watch::Sender::new(Connection::None),
             is_needed: watch::Sender::new(false),
+            is_fenced: AtomicBool::new(false),
             rest: RequestGuards::default(),
             admin: OnceCell::new(),
             readers: Mutex::default(),

@@ -3,6 +3,7 @@
 //! A task's successor joins with the same instance id, after which the broker rejects the old task's commits.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odeon_client::{
@@ -48,7 +49,7 @@ pub(super) async fn run(
     };
     let mut sink = opened?;
     run.task.update(Health::opened);
-    let client = sink.client.clone();
+    let (client, group_id) = (sink.client.clone(), sink.group.group_id.clone());
     let consuming = Box::pin(async move {
         while !run.is_stopping() {
             Box::pin(sink.step()).await?;
@@ -59,8 +60,21 @@ pub(super) async fn run(
     tokio::select! {
         biased;
         never = Box::pin(sink_requests::serve(run, &client, requests)) => match never {},
-        ended = consuming => ended,
+        ended = consuming => ended?,
     }
+    // A failback waits until the group is empty. The sink has committed and closed, and its consumer is dropped.
+    if run.task.worker.is_fenced.load(Ordering::Relaxed) {
+        // A successor would have the same instance id, and may still be flushing.
+        run.check_assignment().await?;
+        leave_group(run, &client, &group_id).await?;
+    }
+    Ok(())
+}
+
+async fn leave_group(run: &Run, client: &Client, group_id: &str) -> Result<(), Failure> {
+    let (admin, member) = (client.admin(), run.task.id.to_string());
+    let members = [member.as_str()];
+    run.kafka("leave the group", admin.remove_static_members(group_id, &members)).await
 }
 
 struct Sink<'a> {
@@ -340,12 +354,7 @@ impl<'a> Sink<'a> {
                 self.connector.revoked(revoked).await?;
             }
             // A static member that only rejoined would keep its old assignment.
-            let (admin, member) = (self.client.admin(), run.task.id.to_string());
-            run.kafka(
-                "leave the group",
-                admin.remove_static_members(&self.group.group_id, &[&member]),
-            )
-            .await?;
+            leave_group(run, &self.client, &self.group.group_id).await?;
             self.subscribe();
         }
         Ok(())

@@ -1,11 +1,13 @@
 //! The background work of `Membership`: joining the group, reading the control topic, and sending heartbeats.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use odeon_client::state_reader::StateReader;
 use odeon_client::{Client, ClientConfig, ErrorCode};
+use odeon_kernel::clock;
 use odeon_model::mirror::MirrorState;
 use ractor::ActorRef;
 
@@ -32,6 +34,7 @@ pub(super) async fn run(shared: &Shared, membership: &ActorRef<Message>) -> Stri
         () = shared.host.should_join(&shared.config.control_topic()) => {}
     }
     let (log, reader) = join(shared).await;
+    shared.is_fenced.store(false, Ordering::Relaxed);
     shared.forget_positions().await;
     let log = Arc::new(log);
     shared.connection.send_replace(Connection::Open(Arc::clone(&log)));
@@ -66,6 +69,10 @@ async fn stop_when_fenced(shared: &Shared, membership: &ActorRef<Message>) {
                     topic,
                     "Connect worker stops its tasks, because its control topic has become a mirror's copy"
                 );
+                shared.is_fenced.store(true, Ordering::Relaxed);
+                // Sinks check their assignments before they leave, and a stopping `Membership` applies no records.
+                let syncing = Box::pin(shared.sync());
+                drop(clock::timeout(&*shared.clock, REQUEST_TIMEOUT, syncing).await);
                 return membership.stop(None);
             }
             Some((_, Err(error))) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
