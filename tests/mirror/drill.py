@@ -50,7 +50,7 @@ def secure(site: Site, primary: Odeon, standby: Odeon) -> None:
     primary.run("acl add shop read,write topic:orders topic:jobs topic:ledger topic:notes")
     primary.run("acl add shop read group:billing group:mailers group:accounts")
     primary.run("acl add shop write transactional-id:bank")
-    primary.run("acl add shop all topic:accounts- transactional-id:accounts- group:connect-notes --prefix")
+    primary.run("acl add shop all topic:accounts- transactional-id:accounts- group:connect- --prefix")
     primary.run("quota set --user shop producer_byte_rate=10MiB")
     text = properties(login(site, primary, "mirror"), "source.") + properties(login(site, standby, "mirror"), "target.")
     (site.directory / "mirror.properties").write_text(text + "sync.acls=true\nsync.quotas=true\n")
@@ -70,7 +70,7 @@ def numbers(cluster: Odeon, topic: str, saved_in: str = "") -> list[int]:
 
 
 class Shop:
-    """The clients of workload.py, a host of durable actors, and a connector in the nodes that follows a file."""
+    """The clients of workload.py, a host of durable actors, and a file source and a file sink in the nodes."""
 
     def __init__(self, site: Site, primary: Odeon) -> None:
         self.site, self.cluster, self.first, self.started = site, primary, 0, 0.0
@@ -88,6 +88,14 @@ class Shop:
         create = (f"odeon connector create notes --class FileStreamSource --set file={self.notes} --set topic=notes "
                   f"--set value.converter=org.apache.kafka.connect.storage.StringConverter {self.http(8083)}")
         site.run(create)
+        self.archive = self.notes.with_name("ledger.txt")
+        self.archive.touch()
+        site.run(f"odeon connector create archive --class FileStreamSink --set file={self.archive} --set topics=ledger "
+                 f"--set value.converter=org.apache.kafka.connect.storage.StringConverter {self.http(8083)}")
+
+    def archived(self) -> list[int]:
+        """The numbers that the sinks of both clusters have written."""
+        return [int(line) for line in self.archive.read_text().split("\n")[:-1]]
 
     def http(self, port: int, option: str = "--url") -> str:
         host = self.cluster.hosts[1]
@@ -141,6 +149,8 @@ class Shop:
         sent, lines = self.seen("accounts-commands", self.first), len(self.notes.read_text().split())
         self.wait("every actor has replied", lambda: sent <= self.seen("accounts-replies"))
         self.wait("the connector has read the file", lambda: lines in numbers(self.cluster, "notes"))
+        booked = self.seen("ledger", self.first)
+        self.wait("the sink has written the ledger", lambda: booked <= set(self.archived()))
 
     def accept_torn_state(self) -> None:
         """A lag usually tears the actors' state, but not always."""
@@ -175,6 +185,11 @@ class Shop:
         for group, topic in READERS.items():
             kept = set(numbers(cluster, topic))
             self.wait(f"{group} has skipped nothing", lambda: kept <= self.seen(group))
+        booked = set(numbers(cluster, "ledger"))
+        self.wait("the sink has skipped nothing", lambda: booked <= set(self.archived()))
+        # A failover repeats records. The failback, between the last two starts, must not.
+        recent = sorted(number for number in self.archived() if number >= self.first - RANGE)
+        same("the sink's lines since the failover", recent, sorted(set(recent)))
         notes = sorted(set(numbers(cluster, "notes")))
         same("the connector's lines", notes, list(range(len(notes))))
         decode = f"odeon consume orders --from beginning -e --decode {self.http(8081, '--registry')}"
@@ -189,7 +204,7 @@ class Shop:
 def lose_primary(shop: Shop, primary: Odeon, standby: Odeon, copier: Program) -> None:
     """The lag has work of every application, schemas, the commit of a copied record, and an open transaction."""
     shop.deposits |= shop.seen("accounts-replies", shop.first)
-    for group in ("billing", "accounts"):
+    for group in ("billing", "accounts", "connect-archive"):
         reached = primary.positions(group)
         eventually(f"the standby has the positions of {group}",
                    lambda: all(standby.positions(group)[key] >= offset for key, offset in reached.items()))

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_client::{Client, ConsumerConfig, Isolation, NewTopic, Start, TopicPartition};
+use odeon_client::{
+    Client, ConfigChange, ConsumerConfig, Isolation, NewTopic, Start, TopicPartition,
+};
 use odeon_connect::Request;
 use odeon_kernel::sim::{self, Bug, SimClock, plant};
 use odeon_kernel::{Rng, SharedClock};
@@ -124,6 +126,26 @@ impl Simulation {
             assert!(self.clock.monotonic() < deadline, "the tasks do not run: {all}");
             self.sleep_ms(50, 50).await;
         }
+    }
+
+    async fn until_sink_has_members(&self, count: usize, limit: Duration) {
+        let (admin, deadline) = (self.client.admin(), self.clock.monotonic() + limit);
+        loop {
+            let group = Box::pin(admin.describe_group("connect-store")).await;
+            if group.as_ref().is_ok_and(|group| group.members.len() == count) {
+                return;
+            }
+            assert!(self.clock.monotonic() < deadline, "expected {count} members: {group:?}");
+            self.sleep_ms(100, 100).await;
+        }
+    }
+
+    /// Changes the mirror state of the control topic, as a failback does.
+    async fn set_control_state(&self, state: &str) {
+        let changes = [("state", state), ("source", "primary/AAAAAAAAAAAAAAAAAAAAAQ")]
+            .map(|(key, value)| ConfigChange::Set(format!("odeon.mirror.{key}"), value.to_owned()));
+        let admin = self.client.admin();
+        Box::pin(admin.alter_topic_configs("odeon-connect-sim", &changes)).await.unwrap();
     }
 
     /// One partition's records: each one's number, and the worker that wrote it.
@@ -350,4 +372,19 @@ fn a_frozen_worker_writes_nothing_after_its_successor() {
             );
         });
     }
+}
+
+#[test]
+fn sinks_leave_their_group_when_the_control_topic_becomes_a_copy_and_lose_nothing() {
+    simulate(1, async |simulation| {
+        simulation.until_sink_has_members(2, RECOVERY).await;
+        // After its first fetch, a new sink writes to the control topic.
+        simulation.sleep_ms(4_000, 4_000).await;
+        simulation.set_control_state("copying").await;
+        // Their sessions last 45 s.
+        simulation.until_sink_has_members(0, Duration::from_secs(5)).await;
+        simulation.set_control_state("sealed").await;
+        simulation.set_control_state("promoted").await;
+        assert_eq!(simulation.check().await, Ok(()));
+    });
 }

@@ -84,7 +84,7 @@ fn cleanup_and_connectors_wait_for_the_failback_and_a_copied_control_topic_stops
         let source = format!("odeon.mirror.source=c{source}/AAAAAAAAAAAAAAAAAAAAAQ");
         run(&format!("topic alter {topic} --set odeon.mirror.state={state} --set {source}"));
     };
-    // A stopped task is a static member of its group until its session expires.
+    // A task that a starved machine stops too slowly stays in its group until its session expires.
     let sink = "--class FileStreamSink --set topics=t --set file=out --set value.converter=StringConverter \
                 --set consumer.override.session.timeout.ms=3000 --set consumer.override.heartbeat.interval.ms=300";
     let create = || printed(&format!("connector create out {sink} --url {url}"), "");
