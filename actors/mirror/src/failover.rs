@@ -11,12 +11,13 @@ use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorReport, MirrorState
 use odeon_model::{Offset, TopicPartition};
 
 use crate::endpoint::group;
-use crate::positions::coordinators::{Coordinators, Positions};
+use crate::failback::replace::Leftover;
+use crate::positions::coordinators::{Coordinators, Group, Positions};
 use crate::positions::group_copy::Bounds;
 use crate::positions::mismatch::find;
 use crate::positions::requests::retry;
 use crate::promote::Part;
-use crate::promote::hand_over::{finish, left_without_schemas};
+use crate::promote::hand_over::{finish, left_without_schemas, set_states};
 use crate::status::{covers, reports};
 use crate::target::{Append, abort_markers};
 use crate::{MirrorConfig, MirrorError, MirroredTopic, Offsets, SCHEMAS, Target};
@@ -61,10 +62,11 @@ impl Failover {
         part: &Part,
     ) -> Result<Self, MirrorError> {
         let mut copies = target.topics(config).await?;
-        let replacements = Box::pin(Replacements::read(target, config, part, &mut copies)).await?;
+        let mut groups = target.groups(config).await?;
+        let replacements =
+            Box::pin(Replacements::read(target, config, part, &groups, &mut copies)).await?;
         let topics = choose_topics(&copies, config, part).map_err(MirrorError::Rejected)?;
         let coordinators = Coordinators::new(&target.endpoint);
-        let mut groups = target.groups(config).await?;
         if let Some(id) = part.groups.iter().find(|id| groups.iter().all(|group| group.id != **id))
         {
             return Err(MirrorError::Rejected(format!("group '{id}' is not mirrored")));
@@ -113,7 +115,8 @@ impl Failover {
         Ok(Self { topics, groups, warnings, replacements })
     }
 
-    /// Finishes a failback's replacements, seals, aborts the open transactions, and promotes.
+    /// Seals, aborts the open transactions, and promotes. The topics that a failback was replacing come after the
+    /// others, each as soon as it is restored.
     ///
     /// Not cancel safe: topics and groups may stay sealed until a failover is planned and executed again.
     ///
@@ -124,44 +127,109 @@ impl Failover {
             let remedy = "start any node that is down, or leave the topic out with --set topics.exclude=TOPIC";
             MirrorError::Rejected(format!("nothing was changed: {error}; {remedy}"))
         })?;
-        let mut sealed = self.topics.clone();
-        let mut saved = Box::pin(self.replacements.seal(target, &mut sealed, &self.groups)).await?;
-        let partitions = Vec::from_iter(sealed.iter().flat_map(MirroredTopic::partitions));
-        for topic in &mut sealed {
-            topic.state = MirrorState::Sealed;
+        let (mut topics, mut groups) = (self.topics.clone(), self.groups.clone());
+        // The failed ones stay at its start.
+        let mut unfinished = self.replacements.selected.clone();
+        let (mut outcome, mut failures) = (Outcome::default(), Vec::<String>::new());
+        loop {
+            let sealed = ready(&topics, &unfinished);
+            set_states(target, &sealed, &groups, MirrorState::Sealed).await?;
+            unfinished.extend(Box::pin(replacements::of_sealed(target, &sealed)).await?);
+            Box::pin(hand_over(target, &mut topics, &mut groups, &unfinished, &mut outcome))
+                .await?;
+            let Some(one) = unfinished.get(failures.len()).cloned() else { break };
+            match Box::pin(replacements::restore(target, &one, &mut topics)).await {
+                Ok(saved) => {
+                    outcome.saved.extend(saved);
+                    unfinished.remove(failures.len());
+                }
+                Err(error) => {
+                    failures.push(format!("topic '{}' is not restored: {error}", one.topic))
+                }
+            }
         }
-        // A leader that confirms the seal accepts nothing more from a copier.
-        let ends = target.probe(&sealed).await?;
-        let aborted = target.endpoint.admin().open_transactions(&partitions).await?;
-        let aborts = aborts(&sealed, &ends, &aborted, target.endpoint.clock().now_ms())?;
-        target.append(aborts).await?;
-        let starts = target
-            .endpoint
-            .offsets(&partitions, OffsetSpec::Earliest, Isolation::ReadUncommitted)
-            .await?;
-        let bounds = Bounds { starts, ends: ends.clone() };
-        correct_positions(target, &self.groups, &bounds).await?;
-        finish(target, &sealed, &self.groups, &ends).await?;
-        saved.extend(Box::pin(self.replacements.finish_others(target, &sealed)).await?);
-        Ok(Outcome { ends: ends.into_iter().collect(), aborted, saved })
+        if failures.is_empty() {
+            return Ok(outcome);
+        }
+        Err(MirrorError::Rejected(format!(
+            "{}; only such a topic, its groups and {SCHEMAS} are not promoted; run the command again, or leave it \
+             out with --set topics.exclude=TOPIC",
+            failures.join("; ")
+        )))
     }
 }
 
+/// The topics that wait for no replacement. `_schemas` waits for all others.
+fn ready(topics: &[MirroredTopic], unfinished: &[Leftover]) -> Vec<MirroredTopic> {
+    let mut ready = topics.to_vec();
+    ready.retain(|topic| unfinished.iter().all(|one| one.topic != topic.name));
+    if ready.len() < topics.len() {
+        ready.retain(|topic| topic.name != SCHEMAS);
+    }
+    ready
+}
+
+/// Promotes the sealed topics and groups that wait for no replacement, and removes them from the lists.
+async fn hand_over(
+    target: &Target,
+    topics: &mut Vec<MirroredTopic>,
+    groups: &mut Vec<String>,
+    unfinished: &[Leftover],
+    outcome: &mut Outcome,
+) -> Result<(), MirrorError> {
+    let mut sealed = ready(topics, unfinished);
+    topics.retain(|topic| find(&sealed, &topic.name).is_none());
+    let partitions = Vec::from_iter(sealed.iter().flat_map(MirroredTopic::partitions));
+    for topic in &mut sealed {
+        topic.state = MirrorState::Sealed;
+    }
+    // A leader that confirms the seal accepts nothing more from a copier.
+    let ends = target.probe(&sealed).await?;
+    let aborted = target.endpoint.admin().open_transactions(&partitions).await?;
+    let aborts = aborts(&sealed, &ends, &aborted, target.endpoint.clock().now_ms())?;
+    target.append(aborts).await?;
+    let starts = target
+        .endpoint
+        .offsets(&partitions, OffsetSpec::Earliest, Isolation::ReadUncommitted)
+        .await?;
+    let bounds = Bounds { starts, ends: ends.clone() };
+    let mut promoted = Vec::new();
+    // A group that waits is corrected too, because its other topics grow from now on.
+    let ids = std::mem::take(groups);
+    for group in correct_positions(target, &ids, &bounds).await? {
+        let waits = group.positions.keys().any(|partition| {
+            let replaced = unfinished.iter().find(|one| *one.history == *partition.topic);
+            find(topics, replaced.map_or(&*partition.topic, |one| one.topic.as_str())).is_some()
+        });
+        if waits {
+            groups.push(group.id);
+        } else {
+            promoted.push(group.id);
+        }
+    }
+    finish(target, &sealed, &promoted, &ends).await?;
+    outcome.ends.extend(ends);
+    outcome.aborted.extend(aborted);
+    Ok(())
+}
+
+/// Returns the groups as they were before.
 async fn correct_positions(
     target: &Target,
     ids: &[String],
     bounds: &Bounds,
-) -> Result<(), ClientError> {
+) -> Result<Vec<Group>, ClientError> {
     let coordinators = Coordinators::new(&target.endpoint);
-    for group in retry(&target.endpoint, || coordinators.read_all(Some(ids))).await? {
-        let changed = corrections(group.positions, bounds);
+    let groups = retry(&target.endpoint, || coordinators.read_all(Some(ids))).await?;
+    for group in &groups {
+        let changed = corrections(group.positions.clone(), bounds);
         if !changed.is_empty() {
             let commit =
                 coordinators.commit(&group.id, group.listed.kind, &changed, MirrorState::Sealed);
             Box::pin(commit).await?;
         }
     }
-    Ok(())
+    Ok(groups)
 }
 
 /// Returns new values for the positions that are missing or outside their logs, where a consumer would skip records.

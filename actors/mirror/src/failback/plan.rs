@@ -142,7 +142,8 @@ async fn actions(
             }
             _ if !both.is_pending() => action.action = "follow",
             _ => {
-                let records = match Box::pin(replace::inspect(back, name)).await {
+                let records = match Box::pin(replace::inspect(back, name, &survey.leftovers)).await
+                {
                     Err(MirrorError::Rejected(cause)) => {
                         findings.require(
                             format!("topic '{name}': {cause}"),

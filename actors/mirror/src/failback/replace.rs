@@ -76,7 +76,11 @@ impl Records {
 }
 
 /// Returns what [`reconcile`] would do, and changes nothing.
-pub(super) async fn inspect(mirror: &Mirror, name: &str) -> Result<Records, MirrorError> {
+pub(super) async fn inspect(
+    mirror: &Mirror,
+    name: &str,
+    leftovers: &[Leftover],
+) -> Result<Records, MirrorError> {
     let source = source(mirror, name).await?;
     let topic = Topic::find(&mirror.target, name).await?;
     if let Some(replacement) = find_replacement(mirror, name, &source).await?
@@ -84,13 +88,15 @@ pub(super) async fn inspect(mirror: &Mirror, name: &str) -> Result<Records, Mirr
     {
         return Ok(Records::of(name, &replacement.plan, true));
     }
+    // The source was recreated after a replacement had deleted the original.
+    let outdated = leftovers.iter().find(|one| one.topic == name && one.source != source.id);
+    if let Some(one) = outdated
+        && one.fresh.is_some()
+        && topic.as_ref().is_none_or(|topic| topic.side.id != one.replaced)
+    {
+        return Ok(one.records(&mirror.target).boxed().await?);
+    }
     match topic {
-        // It may be deleted for a replacement whose source was since recreated.
-        None => {
-            let all = Leftover::all(&mirror.target).boxed().await?;
-            let is_diverged = all.iter().any(|one| one.topic == name && one.fresh.is_some());
-            Ok(Records { is_diverged, ..Records::default() })
-        }
         Some(topic) if !follows(&topic.side, &source) => {
             // The marker that ends such a transaction will differ from the failover's.
             let will_diverge = has_own_transaction(&topic).await?;
@@ -106,7 +112,9 @@ pub(super) async fn end_outdated(
     topics: &[&Both],
     report: Report<'_>,
 ) -> Result<(), MirrorError> {
-    for one in Leftover::all(&mirror.target).boxed().await? {
+    let all = mirror.target.endpoint.cluster().await?.topics();
+    let names = Vec::from_iter(all.iter().map(|one| one.name.to_string()));
+    for one in Leftover::among(&mirror.target, &names, &mirror.source.id).boxed().await? {
         let Some(both) = topics.iter().find(|both| both.name == one.topic) else { continue };
         if both.standby.id != one.source {
             one.finish(&mirror.target, report).boxed().await?;

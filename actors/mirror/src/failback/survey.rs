@@ -13,6 +13,7 @@ use crate::{Mirror, MirrorError};
 /// The selected topics of both clusters, sorted by name.
 pub(super) struct Survey {
     pub(super) topics: Vec<Both>,
+    pub(super) leftovers: Vec<Leftover>,
     /// Names the clusters, for messages.
     roles: String,
 }
@@ -24,7 +25,7 @@ impl Survey {
         let mut all = standby.cluster().await?.topics();
         let at_primary = primary.cluster().await?.topics();
         let listed = Vec::from_iter(at_primary.iter().map(|topic| topic.name.to_string()));
-        let leftovers = Box::pin(Leftover::among(&back.target, &listed)).await?;
+        let leftovers = Box::pin(Leftover::among(&back.target, &listed, &standby.id)).await?;
         all.extend(at_primary);
         let mut names = BTreeSet::from_iter(all.iter().map(|topic| &*topic.name));
         names.retain(|name| back.config.selects_topic(name));
@@ -43,7 +44,7 @@ impl Survey {
             }
         }
         let roles = format!("from the standby {} to the primary {}", standby.id, primary.id);
-        Ok(Self { topics, roles })
+        Ok(Self { topics, leftovers, roles })
     }
 
     pub(super) fn is_needed(&self) -> Result<bool, MirrorError> {

@@ -4,6 +4,8 @@
 //! then looks for a history topic. Each reads from a broker that shows its own change, so at least one sees the other,
 //! and a topic that may still be deleted never becomes writable.
 
+use std::collections::BTreeSet;
+
 use futures_util::FutureExt;
 use odeon_client::ClientError;
 use odeon_model::TopicPartition;
@@ -17,7 +19,7 @@ use crate::positions::coordinators::Group;
 use crate::positions::mismatch::find;
 use crate::positions::requests::{TOPIC, check, retry};
 use crate::promote::Part;
-use crate::promote::hand_over::set_states;
+use crate::status::MirroredGroup;
 use crate::topics::TOPICS_PER_SURVEY;
 use crate::{MirrorConfig, MirrorError, MirroredTopic, Target};
 
@@ -26,7 +28,7 @@ pub(super) struct Replacements {
     /// The names of all topics when the failover was planned.
     names: Vec<String>,
     all: Vec<Leftover>,
-    selected: Vec<Leftover>,
+    pub(super) selected: Vec<Leftover>,
 }
 
 impl Replacements {
@@ -35,12 +37,14 @@ impl Replacements {
         target: &Target,
         config: &MirrorConfig,
         part: &Part,
+        groups: &[MirroredGroup],
         copies: &mut Vec<MirroredTopic>,
     ) -> Result<Self, ClientError> {
         let topics = target.endpoint.cluster().await?.topics();
         let names = Vec::from_iter(topics.iter().map(|one| one.name.to_string()));
-        let all = Leftover::among(target, &names).await?;
-        for one in all.iter().filter(|one| !names.contains(&one.topic)) {
+        let standby = only_source(config, copies, groups).unwrap_or(&target.endpoint.id).to_owned();
+        let all = Leftover::among(target, &names, &standby).await?;
+        for one in all.iter().filter(|one| one.fresh.is_some() && !names.contains(&one.topic)) {
             copies.retain(|copy| copy.name != one.topic);
             copies.extend(one.fresh.clone());
         }
@@ -72,9 +76,12 @@ impl Replacements {
 
     pub(super) fn warnings(&self, chosen: &[MirroredTopic]) -> Vec<String> {
         let mut warnings = Vec::new();
-        for Leftover { topic, saved_as, .. } in &self.selected {
+        for Leftover { topic, saved_as, has_positions, .. } in &self.selected {
             let action = match find(chosen, topic) {
-                Some(_) => "restores it with its earlier records, settings and positions",
+                Some(_) if *has_positions => {
+                    "restores it with its earlier records, settings and positions"
+                }
+                Some(_) => "restores it, though groups may lose their positions in it",
                 None => "saves the earlier records that it may lack",
             };
             let saved = saved_as.as_ref().map(|name| {
@@ -94,53 +101,47 @@ impl Replacements {
         }
         warnings
     }
-
-    /// Finishes the replacements of `topics`, and seals them and the groups. Returns the topics with saved records.
-    pub(super) async fn seal(
-        &self,
-        target: &Target,
-        topics: &mut [MirroredTopic],
-        groups: &[String],
-    ) -> Result<Vec<String>, MirrorError> {
-        let (mut pending, mut saved) = (self.selected.clone(), Vec::new());
-        loop {
-            for one in &pending {
-                if let Some(index) = topics.iter().position(|topic| topic.name == one.topic) {
-                    saved.extend(one.finish(target, &report).boxed().await?);
-                    if one.fresh.is_some() {
-                        topics[index] = one.copy(target).boxed().await?;
-                    }
-                }
-            }
-            set_states(target, topics, groups, MirrorState::Sealed).await?;
-            let (cluster, sealed) = (&target.endpoint, &*topics);
-            let names = retry(cluster, || names_after_seal(cluster, sealed).boxed()).await?;
-            pending = Leftover::among(target, &names).await?;
-            pending.retain(|one| find(sealed, &one.topic).is_some());
-            if pending.is_empty() {
-                return Ok(saved);
-            }
-        }
-    }
-
-    /// Ends the replacements of the topics that needed no promotion. Returns the topics with saved records.
-    pub(super) async fn finish_others(
-        &self,
-        target: &Target,
-        chosen: &[MirroredTopic],
-    ) -> Result<Vec<String>, MirrorError> {
-        let mut saved = Vec::new();
-        for one in &self.selected {
-            if find(chosen, &one.topic).is_none() {
-                saved.extend(one.finish(target, &report).boxed().await?);
-            }
-        }
-        Ok(saved)
-    }
 }
 
-fn report(step: String) {
-    tracing::info!(%step, "the failover is finishing a failback's replacement of a topic");
+/// The cluster that the selected copies and the groups follow, unless there are several.
+fn only_source<'a>(
+    config: &MirrorConfig,
+    copies: &'a [MirroredTopic],
+    groups: &'a [MirroredGroup],
+) -> Option<&'a str> {
+    let copies =
+        copies.iter().filter(|one| one.state.is_read_only() && config.selects_topic(&one.name));
+    let mut all = BTreeSet::from_iter(copies.map(|one| one.source.cluster_id.as_str()));
+    all.extend(groups.iter().filter(|one| one.state.is_read_only()).map(|one| one.source.as_str()));
+    all.pop_first().filter(|_| all.is_empty())
+}
+
+/// Finishes a replacement, and updates its topic among `topics`. Returns the topics with saved records.
+pub(super) async fn restore(
+    target: &Target,
+    one: &Leftover,
+    topics: &mut [MirroredTopic],
+) -> Result<Vec<String>, MirrorError> {
+    let report = |step: String| tracing::info!(%step, "the failover is restoring a topic");
+    let saved = one.finish(target, &report).boxed().await?;
+    let index = topics.iter().position(|topic| topic.name == one.topic && one.fresh.is_some());
+    if let Some(index) = index {
+        topics[index] = one.copy(target).boxed().await?;
+    }
+    Ok(saved)
+}
+
+/// Finds the replacements that began before these topics were sealed.
+pub(super) async fn of_sealed(
+    target: &Target,
+    sealed: &[MirroredTopic],
+) -> Result<Vec<Leftover>, ClientError> {
+    let Some(first) = sealed.first() else { return Ok(Vec::new()) };
+    let cluster = &target.endpoint;
+    let names = retry(cluster, || names_after_seal(cluster, sealed).boxed()).await?;
+    let mut all = Leftover::among(target, &names, &first.source.cluster_id).await?;
+    all.retain(|one| find(sealed, &one.topic).is_some());
+    Ok(all)
 }
 
 /// Lists all topics at a broker that knows the seal, and therefore each topic that was created before it.

@@ -167,7 +167,8 @@ impl GroupCopy {
         let existing = self.existing.positions();
         let mut topics = BTreeSet::from_iter(existing.keys().map(|one| Arc::clone(&one.topic)));
         // On the way back, the target's offsets can be ones that never reached the source.
-        if !take_over || self.source.positions.is_empty() {
+        if !take_over || self.source.positions.is_empty() && self.source.listed.kind != Kind::Share
+        {
             // The members that have left show only in the log starts that an earlier round has written.
             let is_share =
                 self.existing.group.as_ref().is_some_and(|one| one.listed.kind == Kind::Share);
@@ -339,6 +340,19 @@ mod tests {
         assert_eq!(plan(subscribed, &[]), positions(&[3, 3]));
         assert_eq!(plan(Group::default(), &[2, 3]), positions(&[3, 3]));
         assert_eq!(plan(Group::default(), &[7, 3]), positions(&[]));
+    }
+
+    #[test]
+    fn on_the_way_back_a_share_group_without_positions_gets_the_log_start() {
+        let listed = Listed { kind: Kind::Share, exists: true, has_members: false };
+        let mut existing = existing("copying", "a", Some(false));
+        existing.group.as_mut().unwrap().listed = listed;
+        let mut copy =
+            GroupCopy::new(Group { listed, ..Group::default() }, existing, Ok(Changes::new()));
+        let mut bounds = Bounds::default();
+        bounds.ends.insert(TopicPartition::new("t", 0), 20);
+        copy.plan(&bounds, "a", true);
+        assert_eq!((copy.changed, copy.problem), (positions(&[0]), None));
     }
 
     #[test]

@@ -92,6 +92,69 @@ fn a_failover_at_the_primary_restores_a_topic_that_was_being_replaced() {
 }
 
 #[test]
+fn a_restoration_that_is_killed_ever_later_loses_nothing() {
+    for (policy, expected) in
+        [("delete", &["first"][..]), ("compact", &["first", "never copied"][..])]
+    {
+        simulate(async move |pair| {
+            drop(Box::pin(fail_back_until(&pair, policy, BEFORE_DELETE)).await);
+            pair.target.kill(1);
+            let (back, primary, mut lifetime) = (reversed(&pair), &pair.source, SECOND / 20);
+            while back.state(&ConfigResource::topic("orders")) != Some(MirrorState::Promoted) {
+                assert!(lifetime < RECOVERY);
+                let _command = back.start(HandOver::Failover);
+                back.sleep(lifetime).await;
+                lifetime += lifetime / 8;
+            }
+            assert_eq!(values(primary, "orders").await, expected);
+            let saved = names(primary, "__saved.").await;
+            assert_eq!(saved.len(), 1);
+            assert_eq!(primary.topic(&saved[0]).fetch(0, 1).await, ["never copied"]);
+            assert_eq!(committed(primary).await, Some(1));
+            assert_eq!(back.state(&ConfigResource::group(GROUP)), Some(MirrorState::Promoted));
+            assert!(names(primary, "__odeon_history.").await.is_empty());
+        });
+    }
+}
+
+async fn fail_over(cluster: &TestCluster, config: MirrorConfig) -> Result<(), MirrorError> {
+    let target = Target::new(client(cluster).await).await?;
+    let plan = Box::pin(Failover::plan(&target, &config, &Part::default())).await?;
+    Box::pin(plan.execute(&target)).await.map(drop)
+}
+
+#[test]
+fn a_failed_restoration_holds_back_only_its_own_topic_and_groups() {
+    simulate(async |pair| {
+        let (back, primary) = (reversed(&pair), &pair.source);
+        primary.create_topic("audit", 1, 1).await.produce(0, "entry").await;
+        drop(Box::pin(fail_back_until(&pair, "delete", AFTER_DELETE)).await);
+        let history = names(primary, "__odeon_history.").await.remove(0);
+        let (image, resource) = (primary.image(1).unwrap(), ConfigResource::topic(&*history));
+        let stored: &str = image.config_value(&resource, mirror::OVERRIDES).unwrap();
+        let admin = client(primary).await.admin();
+        let set = |plan: &str| [ConfigChange::Set(mirror::OVERRIDES.to_owned(), plan.to_owned())];
+        let too_long = stored.replace(r#""ends":[1]"#, r#""ends":[9]"#);
+        admin.alter_topic_configs(&history, &set(&too_long)).await.unwrap();
+
+        let error = Box::pin(fail_over(primary, MirrorConfig::default())).await.unwrap_err();
+        assert!(error.to_string().starts_with("topic 'orders' is not restored"), "{error}");
+        assert_eq!(back.state(&ConfigResource::topic("audit")), Some(MirrorState::Promoted));
+        let exclusion = [("topics.exclude".to_owned(), "orders".to_owned())];
+        let without = MirrorConfig::from_properties(&exclusion.into()).unwrap();
+        Box::pin(fail_over(primary, without)).await.unwrap();
+        assert_eq!(back.state(&ConfigResource::group(GROUP)), Some(MirrorState::Sealed));
+
+        let format_18 = stored.strip_suffix(",failback.topic.orders").unwrap();
+        admin.alter_topic_configs(&history, &set(format_18)).await.unwrap();
+        Box::pin(fail_over(primary, MirrorConfig::default())).await.unwrap();
+        assert_eq!(values(primary, "orders").await, ["first"]);
+        assert_eq!(committed(primary).await, Some(1));
+        commit(primary, 0).await;
+    });
+}
+
+#[test]
 fn a_failback_that_resumes_after_a_failover_deletes_no_new_record() {
     for (stop, expected) in [
         (BEFORE_HISTORY, &["first", "never copied", "new"][..]),
@@ -111,7 +174,7 @@ fn a_failback_that_resumes_after_a_failover_deletes_no_new_record() {
 
 #[test]
 fn a_topic_that_the_standby_recreates_after_the_fence_is_replaced_with_consent() {
-    for stop in [BEFORE_HISTORY, AFTER_DELETE] {
+    for (stop, unsaved) in [(BEFORE_HISTORY, 2), (AFTER_DELETE, 1)] {
         simulate(async move |pair| {
             let (primary, standby) = (&pair.source, &pair.target);
             drop(Box::pin(fail_back_until(&pair, "delete", stop)).await);
@@ -120,6 +183,7 @@ fn a_topic_that_the_standby_recreates_after_the_fence_is_replaced_with_consent()
             commit(standby, 1).await;
             let rejected = Box::pin(fail_back(&pair, MirrorConfig::default())).await;
             assert!(!rejected.is_done && rejected.accept == ["diverged:orders"], "{rejected:?}");
+            assert_eq!(rejected.topics[0].save_records, unsaved, "{rejected:?}");
             let result = Box::pin(fail_back(&pair, consent())).await;
             assert!(result.is_done, "{result:?}");
 

@@ -5,14 +5,15 @@ use odeon_client::ClientError;
 use odeon_model::mirror::{self, MirrorSource, MirrorState};
 use odeon_model::{ErrorCode, Offset, TopicId};
 
-use super::is_read_only;
-use super::plan::Plan;
-use super::steps::{Replacement, history_name};
+use super::plan::{Plan, size};
+use super::steps::{NAME_CHARS, Replacement, history_name};
+use super::{Records, is_read_only};
 use crate::failback::save::topic::Topic;
 use crate::failback::save::{
     HISTORY_PREFIX, OF_TOPIC, Report, first_missing, hold, save, saved_name, transfer,
 };
 use crate::positions::groups::state_change;
+use crate::topics::Side;
 use crate::topics::marks::{REPLACES, entries, lists};
 use crate::{MirrorError, MirroredTopic, Target};
 
@@ -27,58 +28,93 @@ pub(crate) struct Leftover {
     /// The copy that is created if the topic is missing. `None` once the history is back in it.
     pub(crate) fresh: Option<MirroredTopic>,
     pub(super) source: TopicId,
-    replaced: TopicId,
+    pub(super) replaced: TopicId,
+    /// Format 18 did not keep the positions of mirrored groups.
+    pub(crate) has_positions: bool,
 }
 
 impl Leftover {
-    pub(super) async fn all(target: &Target) -> Result<Vec<Self>, ClientError> {
-        let topics = target.endpoint.cluster().await?.topics();
-        let names = Vec::from_iter(topics.iter().map(|one| one.name.to_string()));
-        Self::among(target, &names).boxed().await
-    }
-
-    /// Finds those that the client may describe. `names` are all topics of the cluster.
-    pub(crate) async fn among(target: &Target, names: &[String]) -> Result<Vec<Self>, ClientError> {
-        let mut all = Vec::new();
+    /// Finds those that the client may describe. `names` are all topics of the cluster. `standby` is the source cluster
+    /// for a history topic of format 18, which names its own cluster instead.
+    pub(crate) async fn among(
+        target: &Target,
+        names: &[String],
+        standby: &str,
+    ) -> Result<Vec<Self>, ClientError> {
+        let mut all = Vec::<Self>::new();
         for name in names {
             if name.starts_with(HISTORY_PREFIX) {
                 match Topic::find(target, name).boxed().await {
                     Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
-                    found => all.extend(found?.and_then(|one| Self::of(&one, names))),
+                    found => {
+                        all.extend(found?.and_then(|one| Self::of(name, &one.side, names, standby)))
+                    }
                 }
             }
         }
-        all.sort_by_key(|one| (one.history.clone(), one.fresh.is_none()));
-        all.dedup_by_key(|one| (one.history.clone(), one.replaced));
+        // A spare needs its topic, so the history topics come first.
+        let (mut all, mut spares): (Vec<Self>, Vec<Self>) =
+            all.into_iter().partition(|one| one.fresh.is_some());
+        spares.retain(|spare| all.iter().all(|one| one.replaced != spare.replaced));
+        all.extend(spares);
         Ok(all)
     }
 
-    fn of(temporary: &Topic, names: &[String]) -> Option<Self> {
-        let own = &temporary.side.own;
+    fn of(name: &str, side: &Side, names: &[String], standby: &str) -> Option<Self> {
+        let own = &side.own;
         let plan = entries(own).find_map(Plan::decode);
         let (history, replaced) = match &plan {
-            Some(plan) => (temporary.name.as_str(), plan.id.as_str()),
-            None => temporary.name.rsplit_once('.')?,
+            Some(plan) => (name, plan.id.as_str()),
+            None => name.rsplit_once('.')?,
         };
         let (shortened, source) = history.strip_prefix(HISTORY_PREFIX)?.rsplit_once('.')?;
-        let topic = entries(own).find_map(|one| one.strip_prefix(OF_TOPIC)).unwrap_or(shortened);
+        let stored = entries(own).find_map(|one| one.strip_prefix(OF_TOPIC));
+        let topic = stored.or((shortened.len() < NAME_CHARS).then_some(shortened))?;
         let (source, replaced): (TopicId, TopicId) = (source.parse().ok()?, replaced.parse().ok()?);
         let fresh = MirrorSource::of(own).filter(|_| plan.is_some()).map(|its| MirroredTopic {
             name: topic.to_owned(),
-            partition_count: temporary.side.partition_count,
+            partition_count: side.partition_count,
             state: MirrorState::Copying,
-            source: MirrorSource { topic_id: source, ..its },
+            source: MirrorSource {
+                cluster_id: if stored.is_some() { its.cluster_id } else { standby.to_owned() },
+                topic_id: source,
+            },
             error: None,
         });
         let saved = Some(saved_name(topic, replaced)).filter(|name| names.contains(name));
-        Some(Self {
+        let found = Self {
             topic: topic.to_owned(),
             history: history_name(topic, source),
             saved_as: plan.and_then(|plan| plan.saved_as).or(saved),
             fresh,
             source,
             replaced,
-        })
+            has_positions: stored.is_some(),
+        };
+        // `finish` would never remove a topic with another name.
+        let expected = if found.fresh.is_some() { found.history.clone() } else { found.spare() };
+        (name == expected).then_some(found)
+    }
+
+    fn spare(&self) -> String {
+        format!("{}.{}", self.history, self.replaced)
+    }
+
+    /// What a failback saves if it restores the topic, and then replaces it with one that has none of its records.
+    pub(super) async fn records(&self, target: &Target) -> Result<Records, ClientError> {
+        let mut all = Records { is_diverged: true, ..Records::default() };
+        for name in [self.history.clone(), self.spare()] {
+            let Some(topic) = Topic::find(target, &name).await? else { continue };
+            for log in topic.logs().await? {
+                let (records, bytes) = size(&log, 0).await?;
+                all.records += records;
+                all.bytes += bytes;
+            }
+        }
+        all.notes.extend(self.saved_as.as_ref().map(|saved| {
+            format!("an earlier failback has saved records of topic '{}' in '{saved}'", self.topic)
+        }));
+        Ok(all)
     }
 
     /// Puts the records back into the topic, and deletes the temporary topics. What the topic cannot take is saved.
@@ -109,8 +145,7 @@ impl Leftover {
             }
         }
         let saved = Topic::find(target, &saved_name(&self.topic, self.replaced)).await?;
-        let spare = format!("{}.{}", self.history, self.replaced);
-        if let Some(spare) = Topic::find(target, &spare).await? {
+        if let Some(spare) = Topic::find(target, &self.spare()).await? {
             if self.put_back(&spare, saved.as_ref(), report).boxed().await? {
                 spare.delete_with_acls().await?;
             } else {
@@ -176,5 +211,35 @@ impl Leftover {
             }
         }
         Ok(is_complete)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn temporary_topics_of_formats_18_and_19_name_their_topic_and_its_source() {
+        const ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
+        let plan = r#"{"id":"AAAAAAAAAAAAAAAAAAAAAQ"|"saved_as":null|"firsts":[3]|"ends":[3]|"records":0|"bytes":0|
+            "history_offsets":3|"complete_ms":7|"overrides":"primary"|"durability":null}"#;
+        let read = |name: &str, overrides: &str| {
+            let mut side = Side::default();
+            side.own.insert("odeon.mirror.source".to_owned(), format!("stored/{ID}"));
+            side.own.insert("odeon.mirror.overrides".to_owned(), overrides.to_owned());
+            let found = Leftover::of(&format!("__odeon_history.{name}.{ID}"), &side, &[], "given");
+            found.map(|one| (one.topic, one.fresh.map(|fresh| fresh.source.cluster_id)))
+        };
+        let (long, short) = ("t".repeat(200), "t".repeat(180));
+        assert_eq!(read("a.b", plan), Some(("a.b".to_owned(), Some("given".to_owned()))));
+        assert_eq!(read(&format!("a.b.{ID}"), ""), Some(("a.b".to_owned(), None)));
+        assert_eq!(read(&short, plan), None);
+
+        let entry = format!("failback.topic.{long}");
+        assert_eq!(
+            read(&short, &format!("{plan},{entry}")),
+            Some((long.clone(), Some("stored".to_owned())))
+        );
+        assert_eq!(read(&format!("{short}.{ID}"), &entry), Some((long, None)));
     }
 }

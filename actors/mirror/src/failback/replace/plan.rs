@@ -14,6 +14,7 @@ use crate::failback::save::{DURABILITY, OF_TOPIC, hold, saved_name};
 use crate::topics::marks::{REPLACES, lists};
 use crate::topics::take_over::Forks;
 use crate::topics::take_over::fork::{align, before_transactions};
+use crate::topics::take_over::log::Log;
 use crate::topics::{Side, tombstone_period};
 
 /// It is stored in the settings of the history topic, so that every command continues with the same offsets.
@@ -56,6 +57,18 @@ pub(super) async fn is_outdated(
         }
     }
     Ok(is_stopped_by_copier(&topic.side))
+}
+
+/// The number and the bytes of the records from `first` on.
+pub(super) async fn size(log: &Log, first: Offset) -> Result<(u64, u64), ClientError> {
+    let (mut tail, mut records, mut bytes) = (log.read(first..Offset::MAX), 0_u64, 0_u64);
+    while let Some((header, batch)) = tail.next().await? {
+        if !header.is_control() {
+            records += u64::from(header.record_count.unsigned_abs());
+            bytes += batch.len() as u64;
+        }
+    }
+    Ok((records, bytes))
 }
 
 impl Plan {
@@ -103,13 +116,9 @@ impl Plan {
             };
             // The failover has aborted the copies of these transactions.
             let first = before_transactions(log, first, false).await?;
-            let mut tail = log.read(first..Offset::MAX);
-            while let Some((header, batch)) = tail.next().await? {
-                if !header.is_control() {
-                    plan.records += u64::from(header.record_count.unsigned_abs());
-                    plan.bytes += batch.len() as u64;
-                }
-            }
+            let (records, bytes) = size(log, first).await?;
+            plan.records += records;
+            plan.bytes += bytes;
             plan.history_offsets += (end - log.offsets.start).max(0).unsigned_abs();
             plan.firsts.push(first);
         }

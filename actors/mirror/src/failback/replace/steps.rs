@@ -16,8 +16,11 @@ use crate::topics::marks::entries;
 use crate::topics::{Side, sides};
 use crate::{Mirror, MirrorConfig, MirrorError, Offsets, Target};
 
+/// How much of a topic's name is in that of its history topic.
+pub(super) const NAME_CHARS: usize = 180;
+
 pub(super) fn history_name(topic: &str, source: TopicId) -> String {
-    format!("{HISTORY_PREFIX}{topic:.180}.{source}")
+    format!("{HISTORY_PREFIX}{topic:.NAME_CHARS$}.{source}")
 }
 
 pub(super) struct Replacement {
