@@ -7,17 +7,19 @@ use std::time::Duration;
 
 use odeon_client::{ClientError, Isolation, OffsetSpec, OpenTransaction};
 use odeon_kernel::clock::timeout;
-use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorReport, MirrorState};
+use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorReport, MirrorState, split_error};
 use odeon_model::{Offset, TopicPartition};
 
 use crate::endpoint::group;
-use crate::failback::replace::Leftover;
+use crate::failback::HELD;
+use crate::failback::replace::{Leftover, hold};
 use crate::positions::coordinators::{Coordinators, Group, Positions};
 use crate::positions::group_copy::Bounds;
 use crate::positions::mismatch::find;
 use crate::positions::requests::retry;
 use crate::promote::Part;
 use crate::promote::hand_over::{finish, left_without_schemas, set_states};
+use crate::remedy::STANDBY_RECREATED;
 use crate::status::{covers, reports};
 use crate::target::{Append, abort_markers};
 use crate::{MirrorConfig, MirrorError, MirroredTopic, Offsets, SCHEMAS, Target};
@@ -47,7 +49,7 @@ pub struct Outcome {
     pub ends: Vec<(TopicPartition, Offset)>,
     /// The transactions that it aborted.
     pub aborted: Vec<OpenTransaction>,
-    /// The topics with the saved records of those that a failback was replacing.
+    /// The topics with records that a failback or this failover has saved, sorted by name.
     pub saved: Vec<String>,
 }
 
@@ -149,6 +151,9 @@ impl Failover {
             }
         }
         if failures.is_empty() {
+            outcome.saved.extend(self.replacements.saved());
+            outcome.saved.sort();
+            outcome.saved.dedup();
             return Ok(outcome);
         }
         Err(MirrorError::Rejected(format!(
@@ -284,9 +289,12 @@ fn warnings(topics: &[MirroredTopic], reports: &[MirrorReport], now_ms: i64) -> 
     let mut warnings = Vec::new();
     let mut unreported = Vec::from_iter(topics);
     for topic in topics {
-        warnings.extend(
-            topic.error.as_ref().map(|error| format!("topic '{}' is stopped: {error}", topic.name)),
-        );
+        let Some(error) = topic.error.as_deref() else { continue };
+        let (cause, remedy) = split_error(error);
+        // Their remedy is another failback, which needs the lost cluster.
+        let is_of_failback = error == hold() || error == HELD || remedy == STANDBY_RECREATED;
+        let shown = if is_of_failback { cause } else { error };
+        warnings.push(format!("topic '{}' is stopped: {shown}", topic.name));
     }
     for report in reports {
         let is_covered = covers(report);

@@ -7,6 +7,8 @@ pub(crate) const SOURCE_DELETED: &str =
     "delete the copy too, or keep its records with `odeon mirror failover --topic`";
 pub(crate) const SOURCE_RECREATED: &str = "only the copy has the earlier topic's records, so save those that you \
     need with `odeon consume`, and then delete the copy to get one of the new topic";
+pub(crate) const STANDBY_RECREATED: &str = "run `odeon mirror failback` again, which saves the earlier topic's \
+    records and then replaces it";
 pub(crate) const MISSED_TOMBSTONES: &str = "raise delete.retention.ms at the source, and then delete the copy to get \
     a fresh one; at a former primary, run `odeon mirror failback` instead";
 pub(crate) const OPEN_TRANSACTIONS: &str = "save the copy's records if you need \

@@ -1,13 +1,16 @@
 //! The order of a failback's steps, and those before and after the copying. Each can be repeated.
 
+use std::time::Duration;
+
 use odeon_client::{Acl, ClientError, ConfigChange, TransactionalConfig};
+use odeon_kernel::clock::timeout;
 use odeon_model::mirror::{self, MirrorState};
 use odeon_model::{ErrorCode, TopicPartition};
 
 use super::lease::Lease;
 use super::states::{Both, State, has_moved};
 use super::survey::Survey;
-use super::{Failback, Options, Report, Step, replace};
+use super::{Failback, Options, Report, Step, plan, replace};
 use crate::comparison::Findings;
 use crate::endpoint::Endpoint;
 use crate::positions::fence::fence;
@@ -19,6 +22,8 @@ use crate::{Mirror, MirrorError, access};
 
 /// How many topics change between two checks of the lease.
 const BATCH: usize = 32;
+/// How long a failed step looks for a failover, at a primary that may be lost.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Execution<'a> {
     /// From the primary to the standby.
@@ -48,11 +53,18 @@ impl Execution<'_> {
             let open = survey.those(|one| one.standby.is_writable());
             Box::pin(self.fence(&back, &open, is_late)).await?;
             Box::pin(access::remove_denials(&back, denials)).await?;
-            Box::pin(self.save(&back, &open, result)).await?;
+            if let Err(error) = Box::pin(self.save(&back, &open, result)).await {
+                Box::pin(self.check_overtaken(&open)).await?;
+                return Err(error);
+            }
             (self.report)(Step::Copy, "copying the standby's new records to the primary");
             let running = Box::pin(back.run()).await?;
             if !is_late {
-                result.obstacles = Box::pin(self.wait_for_applications(&running)).await?;
+                let waited = Box::pin(self.wait_for_applications(&running)).await;
+                if !waited.as_ref().is_ok_and(Vec::is_empty) {
+                    Box::pin(self.check_overtaken(&open)).await?;
+                }
+                result.obstacles = waited?;
             }
             if result.obstacles.is_empty() {
                 Box::pin(self.promote(!is_late, result)).await?;
@@ -60,6 +72,30 @@ impl Execution<'_> {
         }
         if result.obstacles.is_empty() {
             Box::pin(self.follow()).await?;
+        }
+        Ok(())
+    }
+
+    /// Explains a failed step, if a failover has promoted a topic that this run has fenced.
+    async fn check_overtaken(&self, fenced: &[&Both]) -> Result<(), MirrorError> {
+        let read = Box::pin(self.back.target.topics(&self.back.config));
+        let Ok(Ok(copies)) = timeout(&**self.back.clock(), DIAGNOSIS_TIMEOUT, read).await else {
+            return Ok(());
+        };
+        for copy in copies {
+            // A deleted topic is listed without partitions.
+            if copy.partition_count > 0
+                && copy.state == MirrorState::Promoted
+                && fenced.iter().any(|one| one.name == copy.name)
+            {
+                // A later failback also promotes.
+                self.lease.check().await?;
+                return Err(MirrorError::Rejected(format!(
+                    "a failover at the primary has ended this failback: the topics that it promoted, such as '{}', \
+                     are writable there; add --keep-primary to make the standby follow them",
+                    copy.name
+                )));
+            }
         }
         Ok(())
     }
@@ -116,8 +152,24 @@ impl Execution<'_> {
             let records = Box::pin(replace::reconcile(back, name, may_replace, &progress)).await?;
             if let Some(action) = result.topics.iter_mut().find(|one| one.name == *name) {
                 action.note(&records);
+                if records.is_diverged {
+                    result.notes.retain(|note| !action.notes.contains(note));
+                }
             }
             result.notes.extend(records.notes);
+        }
+        if result.topics.iter().any(|one| one.action == "replace") {
+            // The standby may have recreated a topic since the plan.
+            let (survey, _) = self.survey().await?;
+            for action in &mut result.topics {
+                if action.action == "replace"
+                    && let Some(both) = survey.topics.iter().find(|one| one.name == action.name)
+                    && both.standby.id != action.measured
+                {
+                    let sizes = Box::pin(plan::sizes(&back.source)).await?;
+                    Box::pin(action.measure(back, both, &sizes)).await?;
+                }
+            }
         }
         Ok(())
     }

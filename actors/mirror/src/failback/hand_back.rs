@@ -15,9 +15,11 @@ use super::{Failback, HELD, Step, lines};
 use crate::comparison::Comparison;
 use crate::positions::coordinators::Coordinators;
 use crate::positions::groups::{Groups, state_change};
+use crate::positions::mismatch::Mismatch;
 use crate::positions::requests::TOPIC;
 use crate::positions::transitions::{Release, make_copies, release};
 use crate::promote::{Part, Promotion, promote_fenced};
+use crate::remedy::STANDBY_RECREATED;
 use crate::topics::outdated_settings;
 use crate::{Mirror, MirrorError, MirroredTopic, RunningMirror};
 
@@ -200,7 +202,11 @@ async fn observe(
         found.findings.add_for_topic("settings", outdated);
     }
     for (topic, mismatch) in &found.mismatches {
-        found.findings.problems.push(mismatch.problem(topic));
+        let mut problem = mismatch.problem(topic);
+        if *mismatch == Mismatch::Recreated {
+            STANDBY_RECREATED.clone_into(&mut problem.remedy);
+        }
+        found.findings.problems.push(problem);
         found.findings.is_blocked |= !mismatch.is_transient();
     }
     let used = found.groups.iter().filter(|one| one.source.listed.has_members);

@@ -163,6 +163,7 @@ async fn actions(
                         "add it to topics.exclude, or use --keep-primary after a rehearsal";
                     findings.block(&format!("diverged:{name}"), problem(None, cause, remedy));
                 }
+                action.notes.clone_from(&records.notes);
                 findings.notes.extend(records.notes);
                 Box::pin(action.measure(back, both, &sizes)).await?;
             }
@@ -172,7 +173,7 @@ async fn actions(
     Ok(actions)
 }
 
-async fn sizes(cluster: &Endpoint) -> Result<Sizes, ClientError> {
+pub(super) async fn sizes(cluster: &Endpoint) -> Result<Sizes, ClientError> {
     let brokers = cluster.admin().log_dirs(None, cluster.client.config().request_timeout).await?;
     Ok(brokers.into_values().flatten().flatten().flat_map(|dir| dir.replica_sizes).collect())
 }
@@ -186,12 +187,13 @@ impl TopicAction {
         }
     }
 
-    async fn measure(
+    pub(super) async fn measure(
         &mut self,
         back: &Mirror,
         both: &Both,
         sizes: &Sizes,
     ) -> Result<(), ClientError> {
+        (self.measured, self.copy_records, self.copy_bytes) = (both.standby.id, 0, Some(0));
         let all = Vec::from_iter(partitions(&both.name, both.standby.partition_count));
         let kept = if self.action == "continue" { both.primary.partition_count } else { 0 };
         let kept = Vec::from_iter(partitions(&both.name, kept));

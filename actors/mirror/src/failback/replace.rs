@@ -11,9 +11,9 @@ use odeon_model::config::MAX_VALUE_BYTES;
 use odeon_model::mirror::{self, MirrorSource, MirrorState};
 use odeon_protocol::messages::InitProducerIdRequest;
 
-pub(crate) use super::save::HISTORY_PREFIX;
 use super::save::topic::{Topic, changed};
-use super::save::{Report, acls, hold};
+pub(crate) use super::save::{HISTORY_PREFIX, SAVED_PREFIX, hold};
+use super::save::{Report, acls};
 use super::states::Both;
 use crate::endpoint::rejection;
 use crate::positions::requests::{check, retry};

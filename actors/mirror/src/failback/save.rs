@@ -22,7 +22,7 @@ pub(super) mod topic;
 
 pub(super) const DURABILITY: &str = "odeon.acks.durability";
 /// The start of the names of the topics with saved records.
-pub(super) const SAVED_PREFIX: &str = "__saved.";
+pub(crate) const SAVED_PREFIX: &str = "__saved.";
 /// The start of the names of a replacement's temporary topics.
 pub(crate) const HISTORY_PREFIX: &str = "__odeon_history.";
 /// Precedes the replaced topic's name in the [`mirror::OVERRIDES`] of a temporary topic, whose own name may shorten it.
@@ -37,7 +37,7 @@ pub(super) fn saved_name(topic: &str, id: TopicId) -> String {
 }
 
 /// The value of [`mirror::ERROR`] that keeps copiers away from a topic.
-pub(super) fn hold() -> String {
+pub(crate) fn hold() -> String {
     let remedy = "if `odeon mirror failback --execute` is not running, run it again";
     mirror::join_error("a failback is saving its records", remedy)
 }

@@ -14,7 +14,7 @@ use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use odeon_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
 
 use crate::endpoint::{Endpoint, rejection};
-use crate::failback::replace::{HISTORY_PREFIX, Leftover};
+use crate::failback::replace::{HISTORY_PREFIX, Leftover, SAVED_PREFIX};
 use crate::positions::coordinators::Group;
 use crate::positions::mismatch::find;
 use crate::positions::requests::{TOPIC, check, retry};
@@ -62,6 +62,11 @@ impl Replacements {
         topics
     }
 
+    /// The topics with saved records, also those of finished replacements.
+    pub(super) fn saved(&self) -> Vec<String> {
+        self.names.iter().filter(|name| name.starts_with(SAVED_PREFIX)).cloned().collect()
+    }
+
     /// Counts a position in a history topic as one in the replaced topic.
     pub(super) fn rename_positions(&self, groups: &mut [Group]) {
         for group in groups {
@@ -79,13 +84,14 @@ impl Replacements {
         for Leftover { topic, saved_as, has_positions, .. } in &self.selected {
             let action = match find(chosen, topic) {
                 Some(_) if *has_positions => {
-                    "restores it with its earlier records, settings and positions"
+                    "restores it with its settings, may rewind its groups to where the clusters diverged"
                 }
                 Some(_) => "restores it, though groups may lose their positions in it",
                 None => "saves the earlier records that it may lack",
             };
             let saved = saved_as.as_ref().map(|name| {
-                format!("; the records that the standby never had are saved in '{name}'")
+                format!("; the records that the standby never had are saved in '{name}'; a compacted topic can get \
+                     them back too, so read it before you resend any")
             });
             warnings.push(format!(
                 "a failback was replacing topic '{topic}'; the failover {action}, and deletes the temporary topics{}",

@@ -185,7 +185,11 @@ impl Planner<'_> {
             },
             (.., Ok(Some(source))) if source.id != followed => Step::Stop {
                 cause: "the source's topic was deleted and recreated",
-                remedy: remedy::SOURCE_RECREATED,
+                remedy: if self.config.is_failback {
+                    remedy::STANDBY_RECREATED
+                } else {
+                    remedy::SOURCE_RECREATED
+                },
             },
             (.., Ok(Some(source))) if source.partition_count < copy.partition_count => Step::Stop {
                 cause: "the source's topic has fewer partitions than the copy",

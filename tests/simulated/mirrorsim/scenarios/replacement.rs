@@ -1,16 +1,20 @@
 //! A failover at the primary, or a new topic at the standby, while a failback replaces a topic.
 
 use odeon_mirror::failback::{Failback, Options, Step, failback};
+use tokio::sync::oneshot;
 
 use super::*;
 
 /// A line of progress, and the requests that are held back from then on.
 type Stop = (&'static str, fn(&str, ApiKey) -> bool);
+type Ended = oneshot::Receiver<Result<Failback, MirrorError>>;
 
+const AFTER_FENCE: Stop = ("looking for records", |_, _| true);
 const BEFORE_HISTORY: Stop = ("looking for records", |_, api| api == ApiKey::CreateTopics);
 const BEFORE_DELETE: Stop = ("replacing topic", |_, api| api == ApiKey::DeleteTopics);
 const AFTER_DELETE: Stop = ("replacing topic", |_, api| api == ApiKey::CreateTopics);
 const BEFORE_REFILL: Stop = ("writing topic 'orders'", |_, api| api == ApiKey::Produce);
+const AFTER_SAVE: Stop = ("copying the standby's new", |_, _| true);
 const BEFORE_COPY: Stop = ("copying the standby's new", |_, api| api == ApiKey::Produce);
 
 fn consent() -> MirrorConfig {
@@ -31,7 +35,7 @@ async fn names(cluster: &TestCluster, prefix: &str) -> Vec<String> {
 }
 
 /// Lets `orders` diverge, and runs a failback until it waits at the stop.
-async fn fail_back_until(pair: &Pair, policy: &str, (line, is_control): Stop) -> Process {
+async fn fail_back_until(pair: &Pair, policy: &str, (line, is_control): Stop) -> (Process, Ended) {
     drop(copy_first_order(pair, &[("cleanup.policy", policy)]).await);
     pair.hand_over(HandOver::Failover).await;
     pair.source.topic("orders").produce(0, "never copied").await;
@@ -41,6 +45,7 @@ async fn fail_back_until(pair: &Pair, policy: &str, (line, is_control): Stop) ->
         Machine { is_control, ..Machine::new("failback", cluster, modes.clone()) }.client_config()
     });
     let (clients, switch) = (Clients { source, target }, mode.clone());
+    let (end, ended) = oneshot::channel();
     let task = TaskGuard::spawn(Box::pin(async move {
         let report = |_: Step, detail: &str| {
             if detail.starts_with(line) {
@@ -48,11 +53,11 @@ async fn fail_back_until(pair: &Pair, policy: &str, (line, is_control): Stop) ->
             }
         };
         let mirror = Box::pin(clients.mirror(consent())).await.unwrap();
-        Box::pin(failback(&mirror, &execute(), &report)).await.unwrap_err();
+        drop(end.send(Box::pin(failback(&mirror, &execute(), &report)).await));
     }));
     pair.until(line, || async { *modes.borrow() != Mode::Up }).await;
     pair.sleep(2 * SECOND).await;
-    Process { mode, task }
+    (Process { mode, task }, ended)
 }
 
 async fn fail_back(pair: &Pair, config: MirrorConfig) -> Failback {
@@ -66,6 +71,7 @@ fn a_failover_at_the_primary_restores_a_topic_that_was_being_replaced() {
     for (stop, policy, expected) in [
         (AFTER_DELETE, "compact", &["first", "never copied", "new"][..]),
         (BEFORE_REFILL, "delete", &["first", "new"][..]),
+        (BEFORE_COPY, "delete", &["first", "new"][..]),
         (BEFORE_COPY, "compact", &["first", "never copied", "new"][..]),
     ] {
         simulate(async move |pair| {
@@ -76,7 +82,11 @@ fn a_failover_at_the_primary_restores_a_topic_that_was_being_replaced() {
             let (config, all) = (MirrorConfig::default(), Part::default());
             let plan = Box::pin(Failover::plan(&target, &config, &all)).await.unwrap();
             let (saved, warnings) = (names(primary, "__saved.").await, plan.warnings.concat());
-            assert!(warnings.contains("restores it") && warnings.contains(&saved[0]), "{warnings}");
+            let is_unfinished = (stop.0, policy) != (BEFORE_COPY.0, "delete");
+            for part in ["restores it", "may rewind", "before you resend", saved[0].as_str()] {
+                assert_eq!(warnings.contains(part), is_unfinished, "{warnings}");
+            }
+            assert!(!warnings.contains("odeon mirror failback"), "{warnings}");
             assert_eq!(Box::pin(plan.execute(&target)).await.unwrap().saved, saved);
 
             primary.topic("orders").produce(0, "new").await;
@@ -161,11 +171,12 @@ fn a_failback_that_resumes_after_a_failover_deletes_no_new_record() {
         (BEFORE_DELETE, &["first", "new"][..]),
     ] {
         simulate(async move |pair| {
-            let late = Box::pin(fail_back_until(&pair, "delete", stop)).await;
+            let (late, ended) = Box::pin(fail_back_until(&pair, "delete", stop)).await;
             reversed(&pair).hand_over(HandOver::Failover).await;
             pair.source.topic("orders").produce(0, "new").await;
             late.set(Mode::Up);
-            pair.sleep(3 * SECOND).await;
+            let error = ended.await.unwrap().unwrap_err().to_string();
+            assert!(error.starts_with("a failover at the primary has ended"), "{error}");
             assert_eq!(values(&pair.source, "orders").await, expected);
             assert!(names(&pair.source, "__odeon_history.").await.is_empty());
         });
@@ -174,18 +185,38 @@ fn a_failback_that_resumes_after_a_failover_deletes_no_new_record() {
 
 #[test]
 fn a_topic_that_the_standby_recreates_after_the_fence_is_replaced_with_consent() {
-    for (stop, unsaved) in [(BEFORE_HISTORY, 2), (AFTER_DELETE, 1)] {
+    for (stop, resumes, unsaved) in [
+        (AFTER_FENCE, true, None),
+        (BEFORE_HISTORY, false, Some(2)),
+        (AFTER_DELETE, false, Some(1)),
+        (AFTER_SAVE, true, Some(1)),
+    ] {
         simulate(async move |pair| {
             let (primary, standby) = (&pair.source, &pair.target);
-            drop(Box::pin(fail_back_until(&pair, "delete", stop)).await);
+            let first = Box::pin(fail_back_until(&pair, "delete", stop)).await;
+            let first = resumes.then_some(first);
             client(standby).await.admin().delete_topics(&["orders"]).await.unwrap();
             standby.create_topic("orders", 1, 1).await.produce(0, "recreated").await;
             commit(standby, 1).await;
-            let rejected = Box::pin(fail_back(&pair, MirrorConfig::default())).await;
-            assert!(!rejected.is_done && rejected.accept == ["diverged:orders"], "{rejected:?}");
-            assert_eq!(rejected.topics[0].save_records, unsaved, "{rejected:?}");
-            let result = Box::pin(fail_back(&pair, consent())).await;
-            assert!(result.is_done, "{result:?}");
+            let mut result = Failback::default();
+            if let Some((process, ended)) = first {
+                process.set(Mode::Up);
+                result = ended.await.unwrap().unwrap();
+                let advice = result.obstacles.concat();
+                assert_eq!(advice.contains("failback` again"), unsaved.is_some(), "{advice}");
+                assert!(!advice.contains("delete the copy"), "{advice}");
+            }
+            if let Some(unsaved) = unsaved {
+                let rejected = Box::pin(fail_back(&pair, MirrorConfig::default())).await;
+                assert!(
+                    !rejected.is_done && rejected.accept == ["diverged:orders"],
+                    "{rejected:?}"
+                );
+                assert_eq!(rejected.topics[0].save_records, unsaved, "{rejected:?}");
+                result = Box::pin(fail_back(&pair, consent())).await;
+            }
+            assert!(result.is_done && result.topics[0].copy_records == 1, "{result:?}");
+            assert!(!result.notes.concat().contains("earlier offsets"), "{result:?}");
 
             assert_eq!(values(primary, "orders").await, ["recreated"]);
             let mut saved = BTreeSet::new();
