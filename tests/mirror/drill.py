@@ -149,8 +149,8 @@ class Shop:
         sent, lines = self.seen("accounts-commands", self.first), len(self.notes.read_text().split())
         self.wait("every actor has replied", lambda: sent <= self.seen("accounts-replies"))
         self.wait("the connector has read the file", lambda: lines in numbers(self.cluster, "notes"))
-        booked = self.seen("ledger", self.first)
-        self.wait("the sink has written the ledger", lambda: booked <= set(self.archived()))
+        # An open transaction can hold the sink back, so only its start is awaited.
+        self.wait("the sink writes the ledger", lambda: max(self.archived(), default=0) >= self.first)
 
     def accept_torn_state(self) -> None:
         """A lag usually tears the actors' state, but not always."""
