@@ -33,6 +33,7 @@ pub(crate) mod replace;
 mod save;
 mod states;
 mod survey;
+mod transactions;
 
 /// The `odeon.mirror.error` of a held topic of the standby. It is stored, and recognized by this exact value.
 pub(crate) const HELD: &str = "a failback is returning it to the primary. Remedy: unless `odeon mirror failback` is \

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use odeon_client::{Acl, ClientError, ConfigChange, TransactionalConfig};
+use odeon_client::{Acl, ClientError, ConfigChange};
 use odeon_kernel::clock::timeout;
 use odeon_model::mirror::{self, MirrorState};
-use odeon_model::{ErrorCode, TopicPartition};
 
 use super::lease::Lease;
 use super::states::{Both, State, has_moved};
 use super::survey::Survey;
+use super::transactions::end_transactions;
 use super::{Failback, Options, Report, Step, plan, replace};
 use crate::comparison::Findings;
 use crate::endpoint::Endpoint;
@@ -230,27 +230,4 @@ async fn forget_deletions(cluster: &Endpoint, topics: &[&Both]) -> Result<(), Cl
         return Ok(());
     }
     cluster.admin().alter_topic_configs(mirror::DELETED, &changes).await
-}
-
-/// Makes the cluster's coordinators end their transactions in fenced partitions. Copied ones have no coordinator there.
-/// Without the right to a transactional id, its transaction ends by its timeout, for which the next step waits.
-pub(super) async fn end_transactions(
-    cluster: &Endpoint,
-    partitions: &[TopicPartition],
-) -> Result<(), ClientError> {
-    let open = cluster.admin().open_transactions(partitions).await?;
-    if open.is_empty() {
-        return Ok(());
-    }
-    for listed in cluster.admin().list_transactions().await? {
-        if open.iter().any(|one| one.producer_id == listed.producer_id) {
-            let config = TransactionalConfig::new(listed.transactional_id);
-            if let Err(error) = Box::pin(cluster.client.transactional_producer(config)).await
-                && error.code() != Some(ErrorCode::TransactionalIdAuthorizationFailed)
-            {
-                return Err(error);
-            }
-        }
-    }
-    Ok(())
 }

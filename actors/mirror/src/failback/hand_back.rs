@@ -8,9 +8,10 @@ use odeon_kernel::clock::timeout;
 use odeon_model::mirror::{self, MirrorSource, MirrorState};
 
 use self::watch::{Next, Observation, Watch};
-use super::execution::{Execution, end_transactions};
+use super::execution::Execution;
 use super::states::{Both, State};
 use super::survey::Survey;
+use super::transactions::end_transactions;
 use super::{Failback, HELD, Step, lines};
 use crate::comparison::Comparison;
 use crate::positions::coordinators::Coordinators;

@@ -15,7 +15,7 @@ use super::save::topic::{Topic, changed};
 pub(crate) use super::save::{HISTORY_PREFIX, SAVED_PREFIX, hold};
 use super::save::{Report, acls};
 use super::states::Both;
-use crate::endpoint::rejection;
+use super::transactions::still_open;
 use crate::positions::requests::{check, retry};
 use crate::topics::marks::{REPLACES, entries, of_primary};
 use crate::topics::take_over::Forks;
@@ -225,6 +225,23 @@ async fn survey(
     source: &Side,
     will_diverge: bool,
 ) -> Result<(Records, Forks, Option<Plan>), MirrorError> {
+    for _ in 0..MAX_CONFLICTS {
+        match survey_once(mirror, topic, source, will_diverge).boxed().await {
+            // Retention or an application has deleted records since the logs were opened.
+            Err(MirrorError::Client(error))
+                if error.code() == Some(ErrorCode::OffsetOutOfRange) => {}
+            result => return result,
+        }
+    }
+    survey_once(mirror, topic, source, will_diverge).boxed().await
+}
+
+async fn survey_once(
+    mirror: &Mirror,
+    topic: &Topic,
+    source: &Side,
+    will_diverge: bool,
+) -> Result<(Records, Forks, Option<Plan>), MirrorError> {
     let Topic { name, side, .. } = topic;
     let found = Forks::find(mirror, name, source, side).await?;
     let (mut records, mut planned) = (Records::default(), None);
@@ -313,9 +330,7 @@ async fn confirm_fence(topic: &Topic) -> Result<(), ClientError> {
     topic.fenced_ends().await?;
     let attempt = || async {
         if has_own_transaction(topic).await? {
-            let what = format!("wait for the open transactions of topic '{}'", topic.name);
-            let remedy = "run the command again after their timeout, or end one that hangs with `odeon transaction`";
-            return Err(rejection(what, ErrorCode::RequestTimedOut, Some(remedy.to_owned())));
+            return Err(still_open(&topic.name));
         }
         Ok(())
     };

@@ -1,6 +1,7 @@
 //! A failover at the primary, or a new topic at the standby, while a failback replaces a topic.
 
 use odeon_mirror::failback::{Failback, Options, Step, failback};
+use odeon_tests::requests::{join_request, sync_request};
 use tokio::sync::oneshot;
 
 use super::*;
@@ -10,6 +11,7 @@ type Stop = (&'static str, fn(&str, ApiKey) -> bool);
 type Ended = oneshot::Receiver<Result<Failback, MirrorError>>;
 
 const AFTER_FENCE: Stop = ("looking for records", |_, _| true);
+const BEFORE_COMPARISON: Stop = ("looking for records", |_, api| api == ApiKey::Fetch);
 const BEFORE_HISTORY: Stop = ("looking for records", |_, api| api == ApiKey::CreateTopics);
 const BEFORE_DELETE: Stop = ("replacing topic", |_, api| api == ApiKey::DeleteTopics);
 const AFTER_DELETE: Stop = ("replacing topic", |_, api| api == ApiKey::CreateTopics);
@@ -35,11 +37,19 @@ async fn names(cluster: &TestCluster, prefix: &str) -> Vec<String> {
 }
 
 /// Lets `orders` diverge, and runs a failback until it waits at the stop.
-async fn fail_back_until(pair: &Pair, policy: &str, (line, is_control): Stop) -> (Process, Ended) {
+async fn fail_back_until(pair: &Pair, policy: &str, stop: Stop) -> (Process, Ended) {
     drop(copy_first_order(pair, &[("cleanup.policy", policy)]).await);
     pair.hand_over(HandOver::Failover).await;
     pair.source.topic("orders").produce(0, "never copied").await;
     pair.target.topic("orders").produce(0, "at the standby").await;
+    Box::pin(run_until(pair, consent(), stop)).await
+}
+
+async fn run_until(
+    pair: &Pair,
+    config: MirrorConfig,
+    (line, is_control): Stop,
+) -> (Process, Ended) {
     let (mode, modes) = watch::channel(Mode::Up);
     let [source, target] = [&pair.source, &pair.target].map(|cluster| {
         Machine { is_control, ..Machine::new("failback", cluster, modes.clone()) }.client_config()
@@ -52,7 +62,7 @@ async fn fail_back_until(pair: &Pair, policy: &str, (line, is_control): Stop) ->
                 switch.send_replace(Mode::CutOffFromControl);
             }
         };
-        let mirror = Box::pin(clients.mirror(consent())).await.unwrap();
+        let mirror = Box::pin(clients.mirror(config)).await.unwrap();
         drop(end.send(Box::pin(failback(&mirror, &execute(), &report)).await));
     }));
     pair.until(line, || async { *modes.borrow() != Mode::Up }).await;
@@ -228,4 +238,50 @@ fn a_topic_that_the_standby_recreates_after_the_fence_is_replaced_with_consent()
             assert!(names(primary, "__odeon_history.").await.is_empty());
         });
     }
+}
+
+#[test]
+fn a_comparison_is_repeated_if_the_standby_deletes_the_records_that_it_reads() {
+    simulate(async |pair| {
+        let (process, ended) = Box::pin(fail_back_until(&pair, "delete", BEFORE_COMPARISON)).await;
+        pair.target.topic("orders").produce(0, "kept").await;
+        let before = [(odeon_model::TopicPartition::new("orders", 0), 2)].into();
+        client(&pair.target).await.admin().delete_records(&before).await.unwrap();
+        commit(&pair.target, 2).await;
+        process.set(Mode::Up);
+        let result = ended.await.unwrap().unwrap();
+        assert!(result.is_done, "{result:?}");
+        assert_eq!(pair.source.topic("orders").fetch(0, 2).await, ["kept"]);
+    });
+}
+
+#[test]
+fn a_former_member_and_a_transaction_without_records_do_not_disturb_a_replacement() {
+    simulate(async |pair| {
+        let (primary, standby) = (&pair.source, &pair.target);
+        let copier = copy_first_order(&pair, &[]).await;
+        let mut producer = TransactionalProducer::new(primary, "bank", Protocol::Classic);
+        producer.take_over(600_000).await.unwrap();
+        producer.send("orders", 0, "open at the fork").await.unwrap();
+        pair.until("it is copied", || async { values(standby, "orders").await.len() == 2 }).await;
+        drop(copier);
+        pair.hand_over(HandOver::Failover).await;
+        producer.end(true).await.unwrap();
+        producer.add("orders", 0).await.unwrap();
+
+        let (mut member, mut join) = (primary.client("member"), join_request(GROUP, "", 100));
+        join.session_timeout_ms = 20_000;
+        let joined = member.call(1, 3, &join).await.unwrap();
+        let sync = sync_request(GROUP, &joined.member_id, &joined, |_| bytes::Bytes::new());
+        assert_eq!(member.call(1, 2, &sync).await.unwrap().error_code, 0);
+
+        let mut config = consent();
+        config.accepted.insert("live".to_owned());
+        let (process, ended) = Box::pin(run_until(&pair, config, AFTER_SAVE)).await;
+        assert_eq!(producer.end(true).await, Err(ErrorCode::ProducerFenced));
+        process.set(Mode::Up);
+        let result = ended.await.unwrap().unwrap();
+        assert!(result.is_done, "{result:?}");
+        assert_eq!(committed(primary).await, Some(1));
+    });
 }

@@ -1,5 +1,7 @@
 //! The steps of a replacement. The history topic exists from the first to the last, and each can be repeated.
 
+use std::time::Duration;
+
 use futures_util::FutureExt;
 use odeon_client::ClientError;
 use odeon_model::mirror::{self, MirrorSource, MirrorState, OVERRIDES, origin_of};
@@ -10,14 +12,19 @@ use crate::failback::save::topic::{Topic, changed};
 use crate::failback::save::{
     DURABILITY, HISTORY_PREFIX, Report, acls, hold, marks, save, saved_name, transfer, verify,
 };
-use crate::positions::coordinators::{Coordinators, Kind, Positions};
+use crate::failback::transactions::end_unwritten;
+use crate::positions::coordinators::{Coordinators, Group, Kind, Positions};
 use crate::positions::requests::retry;
+use crate::status::MirroredGroup;
 use crate::topics::marks::entries;
 use crate::topics::{Side, sides};
 use crate::{Mirror, MirrorConfig, MirrorError, Offsets, Target};
 
 /// How much of a topic's name is in that of its history topic.
 pub(super) const NAME_CHARS: usize = 180;
+/// How long the members of fenced groups are awaited. It is twice the default session timeout.
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(90);
+const MEMBERS_POLL: Duration = Duration::from_secs(1);
 
 pub(super) fn history_name(topic: &str, source: TopicId) -> String {
     format!("{HISTORY_PREFIX}{topic:.NAME_CHARS$}.{source}")
@@ -121,7 +128,7 @@ impl Replacement {
         transfer(&logs, &fresh, &plan.history(), report).await?;
         verify(&logs, &fresh, &plan.history(), report).await?;
         self.check_complete(&fresh).await?;
-        self.copy_positions(&self.history, &fresh).boxed().await?;
+        self.copy_positions(&self.history, &fresh, report).boxed().await?;
         fresh.alter(vec![(DURABILITY.to_owned(), plan.durability.clone())]).await?;
         self.history.delete_with_acls().await?;
         if fresh.side.own.get(mirror::ERROR) == Some(&hold()) {
@@ -150,6 +157,8 @@ impl Replacement {
             return Ok(old.delete().await?);
         }
         super::confirm_fence(old).boxed().await?;
+        let cluster = &old.target.endpoint;
+        retry(cluster, || end_unwritten(cluster, &old.name).boxed()).await?;
         let logs = old.logs().await?;
         let firsts = if is_original { plan.firsts.as_slice() } else { &[] };
         save(old, &logs, firsts, saved_name(&old.name, old.side.id), report).boxed().await?;
@@ -161,7 +170,7 @@ impl Replacement {
             }
             transfer(&logs, history, &plan.history(), report).await?;
             verify(&logs, history, &plan.history(), report).await?;
-            self.copy_positions(old, history).boxed().await?;
+            self.copy_positions(old, history, report).boxed().await?;
         }
         self.check_complete(history).await?;
         report(format!("replacing topic '{}'", old.name));
@@ -211,13 +220,18 @@ impl Replacement {
     }
 
     /// A deletion removes the groups' offsets in the topic, and the source may be lost before it restores any.
-    async fn copy_positions(&self, from: &Topic, to: &Topic) -> Result<(), MirrorError> {
+    async fn copy_positions(
+        &self,
+        from: &Topic,
+        to: &Topic,
+        report: Report<'_>,
+    ) -> Result<(), MirrorError> {
         let target = &from.target;
         let (coordinators, admin) = (Coordinators::new(&target.endpoint), target.endpoint.admin());
         let mut mirrored = target.groups(&MirrorConfig::default()).boxed().await?;
         mirrored.retain(|group| group.state.is_read_only());
-        let groups = retry(&target.endpoint, || coordinators.read_all(None).boxed()).await?;
-        for mut group in groups {
+        for mut group in groups_after_expiry(from, &coordinators, &mirrored, report).boxed().await?
+        {
             let (mut offsets, mut positions) = (Offsets::new(), Positions::new());
             for (one, first) in to.partitions().into_iter().zip(&self.plan.firsts) {
                 let position =
@@ -231,15 +245,15 @@ impl Replacement {
             let state = mirrored.iter().find(|one| one.id == group.id).map(|one| one.state);
             match (group.listed.kind, state) {
                 _ if offsets.is_empty() => {}
-                (kind, Some(state)) => {
-                    coordinators.commit(&group.id, kind, &positions, state).boxed().await?
-                }
                 _ if group.listed.has_members => {
                     return Err(MirrorError::Rejected(format!(
-                        "group '{}' is not mirrored, and would lose its offsets in topic '{}'; stop its members, and \
-                         run the command again",
+                        "group '{}' has members, and would lose its offsets in topic '{}'; stop them, and run the \
+                         command again when their sessions have ended",
                         group.id, from.name
                     )));
+                }
+                (kind, Some(state)) => {
+                    coordinators.commit(&group.id, kind, &positions, state).boxed().await?
                 }
                 (Kind::Share, None) => {
                     admin.alter_share_group_offsets(&group.id, &offsets).boxed().await?
@@ -248,5 +262,32 @@ impl Replacement {
             }
         }
         Ok(())
+    }
+}
+
+/// Reads all groups, after waiting for the members of the topic's `fenced` ones. A restarted primary still has those
+/// from before its failure, and they cannot renew their sessions.
+async fn groups_after_expiry(
+    topic: &Topic,
+    coordinators: &Coordinators,
+    fenced: &[MirroredGroup],
+    report: Report<'_>,
+) -> Result<Vec<Group>, ClientError> {
+    let cluster = &topic.target.endpoint;
+    let deadline = cluster.clock().monotonic() + MEMBERS_TIMEOUT;
+    loop {
+        let groups = retry(cluster, || coordinators.read_all(None).boxed()).await?;
+        let awaited = groups.iter().find(|group| {
+            group.listed.has_members
+                && group.positions.keys().any(|one| *one.topic == *topic.name)
+                && fenced.iter().any(|one| one.id == group.id)
+        });
+        match awaited {
+            Some(group) if cluster.clock().monotonic() < deadline => {
+                report(format!("waiting for the sessions of group '{}' to expire", group.id));
+            }
+            _ => return Ok(groups),
+        }
+        cluster.clock().sleep(MEMBERS_POLL).await;
     }
 }
