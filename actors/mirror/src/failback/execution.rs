@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use odeon_client::{Acl, ClientError, ConfigChange};
 use odeon_kernel::clock::timeout;
+use odeon_model::TopicId;
 use odeon_model::mirror::{self, MirrorState};
 
 use super::lease::Lease;
@@ -92,7 +93,7 @@ impl Execution<'_> {
                 self.lease.check().await?;
                 return Err(MirrorError::Rejected(format!(
                     "a failover at the primary has ended this failback: the topics that it promoted, such as '{}', \
-                     are writable there; add --keep-primary to make the standby follow them",
+                     are writable there; once it has promoted all, add --keep-primary to make the standby follow",
                     copy.name
                 )));
             }
@@ -151,6 +152,9 @@ impl Execution<'_> {
             let may_replace = Findings::new(&back.config).accepts(&format!("diverged:{name}"));
             let records = Box::pin(replace::reconcile(back, name, may_replace, &progress)).await?;
             if let Some(action) = result.topics.iter_mut().find(|one| one.name == *name) {
+                if records.is_diverged && action.action != "replace" {
+                    action.measured = TopicId::default();
+                }
                 action.note(&records);
                 if records.is_diverged {
                     result.notes.retain(|note| !action.notes.contains(note));
@@ -159,7 +163,7 @@ impl Execution<'_> {
             result.notes.extend(records.notes);
         }
         if result.topics.iter().any(|one| one.action == "replace") {
-            // The standby may have recreated a topic since the plan.
+            // A topic may have diverged, or been recreated at the standby, since the plan.
             let (survey, _) = self.survey().await?;
             for action in &mut result.topics {
                 if action.action == "replace"

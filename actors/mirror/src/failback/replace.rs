@@ -188,7 +188,10 @@ async fn attempt(
     // The topic is read first: if it is an unfinished fresh copy, its history topic is then found.
     let topic = Topic::find(&mirror.target, name).await?;
     if let Some(replacement) = find_replacement(mirror, name, &source).await? {
-        *records = Records::of(name, &replacement.plan, true);
+        // After a conflict, this run's comparison has more notes than the stored plan.
+        if !records.is_diverged || records.saved_as != replacement.plan.saved_as {
+            *records = Records::of(name, &replacement.plan, true);
+        }
         return replacement.finish(name, Some(&source), report).await;
     }
     let Some(topic) = topic.filter(|topic| !follows(&topic.side, &source)) else {

@@ -62,9 +62,14 @@ impl Replacements {
         topics
     }
 
-    /// The topics with saved records, also those of finished replacements.
+    /// The topics with the saved records of finished replacements. Others may be incomplete.
     pub(super) fn saved(&self) -> Vec<String> {
-        self.names.iter().filter(|name| name.starts_with(SAVED_PREFIX)).cloned().collect()
+        let mut saved = self.names.clone();
+        saved.retain(|name| name.starts_with(SAVED_PREFIX));
+        for one in self.all.iter().filter(|one| one.fresh.is_some()) {
+            saved.retain(|name| one.saved_as.as_ref() != Some(name));
+        }
+        saved
     }
 
     /// Counts a position in a history topic as one in the replaced topic.
