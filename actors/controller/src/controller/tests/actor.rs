@@ -4,7 +4,7 @@ use std::path::Path;
 
 use odeon_kernel::disk::RealDisk;
 use odeon_kernel::supervisor::{ChildSpec, Restart, RootSupervisor, Supervisor, SupervisorOptions};
-use odeon_kernel::{SharedClock, Slot, SystemClock, Watch};
+use odeon_kernel::{Blocking, SharedClock, Slot, SystemClock, Watch};
 use odeon_mesh::{LocalNetwork, Mesh};
 use odeon_model::config::BrokerConfig;
 use odeon_quorum::{MeshPeers, Quorum, QuorumConfig, Voter};
@@ -27,13 +27,14 @@ impl Node {
     async fn start(dir: &Path, voters: i32) -> Self {
         let clock: SharedClock = Arc::new(SystemClock::new());
         let network = LocalNetwork::new(clock.clone());
-        Self::start_in(&network, clock, dir, 1, voters).await
+        Self::start_in(&network, clock, Blocking::Pool, dir, 1, voters).await
     }
 
     /// One of the nodes of a network.
     pub(super) async fn start_in(
         network: &LocalNetwork,
         clock: SharedClock,
+        blocking: Blocking,
         dir: &Path,
         id: i32,
         voters: i32,
@@ -45,7 +46,7 @@ impl Node {
             directory_id: Uuid([node_id as u8; 16]),
             endpoint: String::new(),
         };
-        let quorum = Quorum::start(QuorumConfig::new(
+        let config = QuorumConfig::new(
             id,
             voter(id).directory_id,
             "c",
@@ -55,8 +56,8 @@ impl Node {
             clock.clone(),
             Arc::new(MeshPeers(mesh.clone())),
             Box::new(machine),
-        ));
-        let quorum = quorum.await.unwrap();
+        );
+        let quorum = Quorum::start(QuorumConfig { blocking, ..config }).await.unwrap();
         let text = "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://:0,\
                     CONTROLLER://:0\ncontroller.listener.names=CONTROLLER\n\
                     controller.quorum.voters=1@localhost:9093\nlog.dirs=/nowhere\n";

@@ -1,6 +1,7 @@
 //! Tests the delivery of commands from any node to the active controller.
 
-use odeon_kernel::{SharedClock, SystemClock};
+use odeon_kernel::sim::{self, SimClock};
+use odeon_kernel::{Ambient, Blocking};
 use odeon_mesh::{Cut, LinkFault, LocalNetwork};
 
 use super::actor::Node;
@@ -25,12 +26,12 @@ struct Three {
 impl Three {
     async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let clock: SharedClock = Arc::new(SystemClock::new());
+        let clock = Ambient::current().clock;
         let network = LocalNetwork::new(clock.clone());
         let mut nodes = Vec::new();
         for id in 1..=3 {
             let (dir, clock) = (dir.path().join(id.to_string()), clock.clone());
-            nodes.push(Node::start_in(&network, clock, &dir, id, 3).await);
+            nodes.push(Node::start_in(&network, clock, Blocking::Inline, &dir, id, 3).await);
         }
         let three = Self { _dir: dir, network, nodes };
         for id in 1..=3 {
@@ -60,7 +61,6 @@ impl Three {
                 condition: Default::default(),
                 disks: None,
             };
-            // On a busy machine, a response may arrive after its timeout.
             let reply = node.controller.broker_heartbeat(beat).await;
             if reply.is_ok_and(|reply| !reply.is_fenced) {
                 return;
@@ -85,115 +85,130 @@ impl Three {
     }
 }
 
-#[tokio::test]
-async fn every_node_reaches_the_controller_and_reads_its_own_writes() {
-    let three = Three::start().await;
-    let mut blocks = Vec::new();
-    for id in 1..=3 {
-        let (node, name) = (three.node(id), format!("t{id}"));
-        assert_eq!(node.create(&name).await, ErrorCode::None);
-        let image = node.image.get();
-        assert!(image.topic(&name).is_some(), "node {id} does not see it");
-        assert_eq!(node.create(&name).await, ErrorCode::TopicAlreadyExists);
-        blocks.push(node.controller.allocate_producer_ids().await.unwrap().first);
-    }
-    // If a response times out, its block stays unused and the retry allocates another.
-    let are_apart = blocks.is_sorted_by(|one, next| one + 1000 <= *next);
-    assert!(are_apart, "{blocks:?}");
-    three.stop().await;
-}
-
-#[tokio::test]
-async fn a_command_waits_for_the_next_controller() {
-    let three = Three::start().await;
-    let (leader, asking) = (three.leader(), three.follower());
-    three.network.isolate(leader, Cut::Known);
-    let node = three.node(asking);
-    assert_eq!(node.create("t").await, ErrorCode::None);
-    assert!(node.image.get().topic("t").is_some());
-    three.network.heal_all();
-    three.stop().await;
-}
-
-#[tokio::test]
-async fn a_lost_response_gives_an_unknown_outcome_and_no_retry() {
-    let three = Three::start().await;
-    let (leader, asking) = (three.leader(), three.follower());
-    assert_eq!(three.node(asking).create("t").await, ErrorCode::None);
-    three.network.set_fault(leader, asking, SLOW);
-    let controller = three.node(asking).controller.clone();
-    let asked = odeon_kernel::spawn(async move {
-        let topics = vec![TopicRef::Name("t".to_owned())];
-        controller.delete_topics(topics).await
+/// Uses simulated time, because a busy machine would let the leader's lease expire.
+fn simulate<F: Future<Output = ()> + Send>(test: impl FnOnce(Three) -> F + Send + 'static) {
+    sim::run(&SimClock::default(), &Arc::new(Rng::from_seed(0)), async move {
+        let three = Box::pin(Three::start()).await;
+        Box::pin(test(three)).await;
     });
-    let mut image = three.node(leader).image.clone();
-    image.wait_for(|image| image.topic("t").is_none()).await.unwrap();
-    three.network.cut(leader, asking, Cut::Known);
-    let refusal = asked.await.unwrap().unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::RequestTimedOut);
-    three.network.heal_all();
-    three.stop().await;
 }
 
-#[tokio::test]
-async fn a_topic_is_created_once_if_the_controller_fails_before_responding() {
-    let three = Three::start().await;
-    let (leader, asking) = (three.leader(), three.follower());
-    three.network.set_fault(leader, asking, SLOW);
-    let controller = three.node(asking).controller.clone();
-    let asked = odeon_kernel::spawn(async move {
-        let topics = vec![NewTopic::automatic("t", None)];
-        controller.create_topics(topics, false).await
+#[test]
+fn every_node_reaches_the_controller_and_reads_its_own_writes() {
+    simulate(async |three| {
+        let mut blocks = Vec::new();
+        for id in 1..=3 {
+            let (node, name) = (three.node(id), format!("t{id}"));
+            assert_eq!(node.create(&name).await, ErrorCode::None);
+            let image = node.image.get();
+            assert!(image.topic(&name).is_some(), "node {id} does not see it");
+            assert_eq!(node.create(&name).await, ErrorCode::TopicAlreadyExists);
+            blocks.push(node.controller.allocate_producer_ids().await.unwrap().first);
+        }
+        // If a response times out, its block stays unused and the retry allocates another.
+        let are_apart = blocks.is_sorted_by(|one, next| one + 1000 <= *next);
+        assert!(are_apart, "{blocks:?}");
+        three.stop().await;
     });
-    let mut image = three.node(leader).image.clone();
-    let made = image.wait_for(|image| image.topic("t").is_some()).await;
-    let made = made.unwrap().topic("t").unwrap().id;
-    three.network.isolate(leader, Cut::Known);
-    let created = asked.await.unwrap().unwrap();
-    assert_eq!((created[0].error, created[0].topic_id), (ErrorCode::None, made));
-    three.network.heal_all();
-    three.stop().await;
 }
 
-#[tokio::test]
-async fn a_long_command_is_split_and_its_results_keep_their_order() {
-    let three = Three::start().await;
-    let node = three.node(three.follower());
-    let names: Vec<String> = (0..2_500).map(|n| format!("t{n}")).collect();
-    let topics = names.iter().map(|name| NewTopic::automatic(name, None));
-    let created = node.controller.create_topics(topics.collect(), false).await;
-    let created = created.unwrap();
-    assert!(created.iter().map(|topic| &topic.name).eq(&names));
-    assert_eq!(node.image.get().topic_count(), names.len());
-    let refs = names.iter().map(|name| TopicRef::Name(name.clone()));
-    let deleted = node.controller.delete_topics(refs.collect()).await.unwrap();
-    assert!(deleted.iter().all(|topic| topic.error == ErrorCode::None));
-    assert_eq!(node.image.get().topic_count(), 0);
-    three.stop().await;
+#[test]
+fn a_command_waits_for_the_next_controller() {
+    simulate(async |three| {
+        let (leader, asking) = (three.leader(), three.follower());
+        three.network.isolate(leader, Cut::Known);
+        let node = three.node(asking);
+        assert_eq!(node.create("t").await, ErrorCode::None);
+        assert!(node.image.get().topic("t").is_some());
+        three.network.heal_all();
+        three.stop().await;
+    });
 }
 
-#[tokio::test]
-async fn a_node_cannot_act_on_behalf_of_another() {
-    let three = Three::start().await;
-    let (leader, asking) = (three.leader(), three.follower());
-    let other = (1..=3).find(|id| *id != leader && *id != asking).unwrap();
-    let forged = three.node(asking).controller.register_broker(registration(other, 9)).await;
-    assert_eq!(forged.unwrap_err().code, ErrorCode::InvalidRequest);
-    three.stop().await;
+#[test]
+fn a_lost_response_gives_an_unknown_outcome_and_no_retry() {
+    simulate(async |three| {
+        let (leader, asking) = (three.leader(), three.follower());
+        assert_eq!(three.node(asking).create("t").await, ErrorCode::None);
+        three.network.set_fault(leader, asking, SLOW);
+        let controller = three.node(asking).controller.clone();
+        let asked = odeon_kernel::spawn(async move {
+            let topics = vec![TopicRef::Name("t".to_owned())];
+            controller.delete_topics(topics).await
+        });
+        let mut image = three.node(leader).image.clone();
+        image.wait_for(|image| image.topic("t").is_none()).await.unwrap();
+        three.network.cut(leader, asking, Cut::Known);
+        let refusal = asked.await.unwrap().unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::RequestTimedOut);
+        three.network.heal_all();
+        three.stop().await;
+    });
 }
 
-#[tokio::test]
-async fn only_a_node_without_a_broker_registers_as_a_controller() {
-    let three = Three::start().await;
-    let mut image = three.node(1).image.clone();
-    let registered = image.wait_for(|image| image.controllers().count() > 0);
-    let image = odeon_kernel::clock::timeout(&SystemClock::new(), TIMEOUT, registered)
-        .await
-        .unwrap()
-        .unwrap();
-    let found: Vec<_> = image.controllers().map(|one| (one.id, one.features.clone())).collect();
-    let mut features = odeon_metadata::supported_features();
-    features.push(crate::limits::METADATA.feature(&Default::default()));
-    assert_eq!(found, [(3, features)]);
-    three.stop().await;
+#[test]
+fn a_topic_is_created_once_if_the_controller_fails_before_responding() {
+    simulate(async |three| {
+        let (leader, asking) = (three.leader(), three.follower());
+        three.network.set_fault(leader, asking, SLOW);
+        let controller = three.node(asking).controller.clone();
+        let asked = odeon_kernel::spawn(async move {
+            let topics = vec![NewTopic::automatic("t", None)];
+            controller.create_topics(topics, false).await
+        });
+        let mut image = three.node(leader).image.clone();
+        let made = image.wait_for(|image| image.topic("t").is_some()).await;
+        let made = made.unwrap().topic("t").unwrap().id;
+        three.network.isolate(leader, Cut::Known);
+        let created = asked.await.unwrap().unwrap();
+        assert_eq!((created[0].error, created[0].topic_id), (ErrorCode::None, made));
+        three.network.heal_all();
+        three.stop().await;
+    });
+}
+
+#[test]
+fn a_long_command_is_split_and_its_results_keep_their_order() {
+    simulate(async |three| {
+        let node = three.node(three.follower());
+        let names: Vec<String> = (0..2_500).map(|n| format!("t{n}")).collect();
+        let topics = names.iter().map(|name| NewTopic::automatic(name, None));
+        let created = node.controller.create_topics(topics.collect(), false).await;
+        let created = created.unwrap();
+        assert!(created.iter().map(|topic| &topic.name).eq(&names));
+        assert_eq!(node.image.get().topic_count(), names.len());
+        let refs = names.iter().map(|name| TopicRef::Name(name.clone()));
+        let deleted = node.controller.delete_topics(refs.collect()).await.unwrap();
+        assert!(deleted.iter().all(|topic| topic.error == ErrorCode::None));
+        assert_eq!(node.image.get().topic_count(), 0);
+        three.stop().await;
+    });
+}
+
+#[test]
+fn a_node_cannot_act_on_behalf_of_another() {
+    simulate(async |three| {
+        let (leader, asking) = (three.leader(), three.follower());
+        let other = (1..=3).find(|id| *id != leader && *id != asking).unwrap();
+        let forged = three.node(asking).controller.register_broker(registration(other, 9)).await;
+        assert_eq!(forged.unwrap_err().code, ErrorCode::InvalidRequest);
+        three.stop().await;
+    });
+}
+
+#[test]
+fn only_a_node_without_a_broker_registers_as_a_controller() {
+    simulate(async |three| {
+        let mut image = three.node(1).image.clone();
+        let registered = image.wait_for(|image| image.controllers().count() > 0);
+        let image = odeon_kernel::clock::timeout(&*Ambient::current().clock, TIMEOUT, registered)
+            .await
+            .unwrap()
+            .unwrap();
+        let found: Vec<_> = image.controllers().map(|one| (one.id, one.features.clone())).collect();
+        let mut features = odeon_metadata::supported_features();
+        features.push(crate::limits::METADATA.feature(&Default::default()));
+        assert_eq!(found, [(3, features)]);
+        three.stop().await;
+    });
 }
