@@ -1,10 +1,12 @@
 //! Whether a cluster can take part in a failback: its replicas, the mirror's rights, and its applications.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use odeon_client::{AclOperation, ClientError, Isolation, NewTopic, OffsetSpec};
-use odeon_model::{ErrorCode, NodeId, mirror};
+use odeon_model::{ErrorCode, NodeId, Offset, TopicId, TopicPartition, mirror};
 use odeon_protocol::messages::MetadataRequest;
+use odeon_records::{BatchHeader, split_batches};
 
 use super::TopicAction;
 use super::states::{Both, Half};
@@ -16,6 +18,7 @@ use crate::positions::fence::unfenced;
 use crate::positions::requests::{GROUP, TOPIC, retry, validate};
 use crate::status::reports;
 use crate::target::partitions;
+use crate::topics::take_over::log::fetch;
 use crate::{Mirror, problem};
 
 /// How long the topics that are about to be fenced are watched.
@@ -149,15 +152,32 @@ pub(super) async fn sign_of_use(
     if all.is_empty() {
         return Ok(None);
     }
-    // The marker of a transaction that times out is not an application's write.
-    let open = cluster.admin().open_transactions(&all).await?;
     let before = cluster.offsets(&all, OffsetSpec::Latest, Isolation::ReadUncommitted).await?;
     mirror.clock().sleep(WATCH).await;
     for (one, end) in cluster.offsets(&all, OffsetSpec::Latest, Isolation::ReadUncommitted).await? {
-        let markers = open.iter().filter(|transaction| transaction.partition == one).count();
-        if usize::try_from(end - before[&one]).is_ok_and(|growth| growth > markers) {
+        if before[&one] < end
+            && let Some(both) = survey.topics.iter().find(|both| *both.name == *one.topic)
+            && !Box::pin(are_markers(cluster, &one, half(both).id, before[&one]..end)).await
+        {
             return Ok(Some(format!("topic '{}' grows there", one.topic)));
         }
     }
     Ok(None)
+}
+
+/// Whether these offsets are known to hold only markers, which a transaction's timeout writes without an application.
+async fn are_markers(
+    cluster: &Endpoint,
+    partition: &TopicPartition,
+    id: TopicId,
+    offsets: Range<Offset>,
+) -> bool {
+    let fetched =
+        retry(cluster, || Box::pin(fetch(cluster, partition, id, offsets.start, true))).await;
+    fetched.is_ok_and(|batches| {
+        let headers = split_batches(batches).map_while(Result::ok).map(|(header, _)| header);
+        headers
+            .take_while(BatchHeader::is_control)
+            .any(|header| header.next_offset() >= offsets.end)
+    })
 }

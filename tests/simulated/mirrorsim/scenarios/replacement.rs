@@ -285,3 +285,32 @@ fn a_former_member_and_a_transaction_without_records_do_not_disturb_a_replacemen
         assert_eq!(committed(primary).await, Some(1));
     });
 }
+
+#[test]
+fn records_show_that_the_primary_is_in_use_and_markers_do_not() {
+    simulate(async |pair| {
+        drop(copy_first_order(&pair, &[]).await);
+        pair.hand_over(HandOver::Failover).await;
+        let mut producer = TransactionalProducer::new(&pair.source, "bank", Protocol::Classic);
+        producer.take_over(60_000).await.unwrap();
+        for has_records in [false, true] {
+            let writing = Box::pin(async {
+                for _ in 0..8 {
+                    pair.sleep(SECOND / 2).await;
+                    producer.add("orders", 0).await.unwrap();
+                    if has_records {
+                        producer.send("orders", 0, "new").await.unwrap();
+                    }
+                    producer.end(false).await.unwrap();
+                }
+            });
+            let planning = Box::pin(async {
+                let (source, target) = (client(&pair.source).await, client(&pair.target).await);
+                let mirror = Mirror::new(source, target, consent()).await.unwrap();
+                Box::pin(failback(&mirror, &Options::default(), &|_, _| {})).await.unwrap()
+            });
+            let (plan, ()) = tokio::join!(planning, writing);
+            assert_eq!(plan.obstacles.concat().contains("is in use"), has_records, "{plan:?}");
+        }
+    });
+}
