@@ -240,6 +240,8 @@ impl Members {
 
     /// Proposes a change and waits until it is committed.
     async fn commit(&self, change: Change, retain: bool) -> Answer {
+        // Any change also completes one that was interrupted. A replaced voter must not remain as a learner.
+        let retain = retain && !replaces_voter(self.metrics().membership_config.membership());
         let work = self.shared.raft.change_membership(change, retain);
         let Ok(outcome) = timeout(&*self.shared.clock, CHANGE_TIMEOUT, work).await else {
             let text = "the change was not committed in time".to_owned();
@@ -326,6 +328,11 @@ fn follow(
     // vote in its place.
     let changes = vec![ChangeMembers::RemoveNodes(older), ChangeMembers::SetNodes(added)];
     Ok(Some((ChangeMembers::Batch(changes), true)))
+}
+
+/// Whether the membership is a joint one in which a node's new replica takes the vote of its old one.
+fn replaces_voter(members: &Membership) -> bool {
+    members.voter_ids().any(|voter| !others_of_node(members.voter_ids(), voter).is_empty())
 }
 
 /// The other replicas that have the same node id as `replica`.

@@ -101,6 +101,11 @@ impl Quorum {
         Box::pin(Self::start_engine(config))
     }
 
+    #[cfg(test)]
+    pub(crate) fn raft(&self) -> &Raft {
+        &self.shared.parts.raft
+    }
+
     async fn start_engine(config: QuorumConfig) -> Result<Self, StartError> {
         check(&config)?;
         // A replication task checks that its term is current and then reads the commit index. If the engine ran in

@@ -1,13 +1,17 @@
 //! Membership changes: replicas that join, become voters and leave.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use odeon_kernel::clock::{Clock, SystemClock};
 use odeon_mesh::{Cut, LinkFault};
 use odeon_model::Uuid;
+use openraft::EntryPayload;
+use openraft::async_runtime::WatchReceiver;
 
 use super::directory;
 use super::three::{Cluster, NODES, texts};
+use crate::types::Membership;
 use crate::{MemberError, QuorumStatus, ReplicaId};
 
 fn replica(node_id: i32) -> ReplicaId {
@@ -95,6 +99,39 @@ async fn a_voter_that_lost_its_disk_votes_as_another_and_only_once_it_has_caught
     cluster.quorums.remove(&gone).unwrap().shutdown().await;
     cluster.write("entry 5", &[gone]).await;
     cluster.settle(lost, &texts(0..6)).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn an_interrupted_replacement_of_a_voter_leaves_no_observer() {
+    let mut cluster = Cluster::start(|_| {}).await;
+    let leader = cluster.write("entry 0", &[]).await;
+    let lost = NODES.into_iter().find(|node| *node != leader).unwrap();
+    cluster.quorums.remove(&lost).unwrap().shutdown().await;
+    let new = ReplicaId { directory_id: Uuid([99; 16]), ..replica(lost) };
+    let (before, after) =
+        (NODES.map(replica), NODES.map(|id| if id == lost { new } else { replica(id) }));
+    // Only the first of the replacement's two steps. The nodes' own changes of address can get in its way.
+    super::in_time(async {
+        loop {
+            let raft = cluster.quorums[&cluster.leader(&[]).await.0].raft();
+            let current = raft.metrics().borrow_watched().membership_config.clone();
+            if current.voter_ids().any(|voter| voter == new) {
+                return;
+            }
+            let mut nodes: BTreeMap<_, _> =
+                current.nodes().map(|(id, at)| (*id, at.clone())).collect();
+            nodes.entry(new).or_default();
+            let joint = Membership::new(vec![before.into(), after.into()], nodes).unwrap();
+            if raft.append_membership(joint, EntryPayload::Blank, []).await.is_ok() {
+                return;
+            }
+        }
+    })
+    .await;
+    let expected = after.map(|voter| (voter.node_id, voter.directory_id));
+    let status = cluster.described(leader, |status| voters(status) == expected).await;
+    assert_eq!(observers(&status), [0_i32; 0]);
     cluster.stop().await;
 }
 
