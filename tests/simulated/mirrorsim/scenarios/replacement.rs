@@ -241,6 +241,32 @@ fn a_topic_that_the_standby_recreates_after_the_fence_is_replaced_with_consent()
 }
 
 #[test]
+fn a_failover_saves_the_partitions_that_a_new_topic_of_the_same_name_lacks() {
+    simulate(async |pair| {
+        let (primary, standby) = (&pair.source, &pair.target);
+        let settings = [("cleanup.policy", "compact")];
+        primary.create_topic_with("orders", 2, 1, &settings).await.produce(1, "first").await;
+        commit(primary, 0).await;
+        let copier = pair.copier(MirrorConfig::default());
+        pair.until("the offset is copied", || async { committed(standby).await == Some(0) }).await;
+        pair.until("it is copied", || async { standby.topic("orders").end(1).await == 1 }).await;
+        drop(copier);
+        pair.hand_over(HandOver::Failover).await;
+        primary.topic("orders").produce(1, "never copied").await;
+        drop(Box::pin(run_until(&pair, consent(), AFTER_DELETE)).await);
+        primary.create_topic("orders", 1, 1).await.produce(0, "new").await;
+
+        Box::pin(fail_over(primary, MirrorConfig::default())).await.unwrap();
+        let mut saved = BTreeSet::new();
+        for name in names(primary, "__saved.").await {
+            let start = primary.client("tester").offset(1, &name, 1, -2).await.unwrap();
+            saved.extend(primary.topic(&name).fetch(1, start).await);
+        }
+        assert_eq!(Vec::from_iter(saved), ["first", "never copied"]);
+    });
+}
+
+#[test]
 fn a_comparison_is_repeated_if_the_standby_deletes_the_records_that_it_reads() {
     simulate(async |pair| {
         let (process, ended) = Box::pin(fail_back_until(&pair, "delete", BEFORE_COMPARISON)).await;
@@ -283,6 +309,32 @@ fn a_former_member_and_a_transaction_without_records_do_not_disturb_a_replacemen
         let result = ended.await.unwrap().unwrap();
         assert!(result.is_done, "{result:?}");
         assert_eq!(committed(primary).await, Some(1));
+    });
+}
+
+#[test]
+fn a_late_transaction_puts_no_marker_into_a_replaced_topic_after_a_restart() {
+    simulate(async |pair| {
+        let (primary, standby) = (&pair.source, &pair.target);
+        let copier = copy_first_order(&pair, &[]).await;
+        let mut producer = TransactionalProducer::new(primary, "bank", Protocol::Classic);
+        producer.take_over(600_000).await.unwrap();
+        producer.send("orders", 0, "open at the fork").await.unwrap();
+        pair.until("it is copied", || async { values(standby, "orders").await.len() == 2 }).await;
+        drop(copier);
+        pair.hand_over(HandOver::Failover).await;
+        producer.end(true).await.unwrap();
+        producer.take_over(600_000).await.unwrap();
+
+        drop(Box::pin(run_until(&pair, consent(), AFTER_SAVE)).await);
+        primary.kill(1);
+        Box::pin(primary.restart(1)).await;
+        producer.add("orders", 0).await.unwrap();
+        // This aborts the transaction, and waits for its markers.
+        producer.take_over(600_000).await.unwrap();
+        assert_eq!(primary.topic("orders").end(0).await, 2);
+        let result = Box::pin(fail_back(&pair, consent())).await;
+        assert!(result.is_done, "{result:?}");
     });
 }
 

@@ -194,7 +194,8 @@ impl Leftover {
                 firsts.push(first.map_or(log.offsets.end, |(header, _)| header.base_offset));
             }
         }
-        let (mut ranges, mut is_complete) = (Vec::new(), true);
+        // An application may have created the topic, with fewer partitions.
+        let (mut ranges, mut is_complete) = (Vec::new(), logs.len() <= copies.len());
         for (index, (log, copy)) in logs.iter().zip(&copies).enumerate() {
             let (end, first) = (copy.offsets.end, firsts.get(index).copied());
             let compared = if is_fresh { end } else { Offset::MAX };
