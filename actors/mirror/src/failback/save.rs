@@ -190,6 +190,10 @@ pub(super) async fn verify(
     report(format!("verifying topic '{}'", to.name));
     let copies = to.logs().await?;
     for (index, (log, range)) in from.iter().zip(ranges).enumerate() {
+        // A fresh copy lacks the partitions that its source lacks. They have no history.
+        if range.is_empty() {
+            continue;
+        }
         let copy = copies.get(index).ok_or_else(|| topic::changed(&to.name))?;
         if let Some(offset) = first_missing(log, copy, range.clone()).await? {
             return Err(MirrorError::Rejected(format!(

@@ -267,6 +267,23 @@ fn a_failover_saves_the_partitions_that_a_new_topic_of_the_same_name_lacks() {
 }
 
 #[test]
+fn a_partition_that_the_standby_lacks_is_saved_and_its_topic_is_replaced() {
+    simulate(async |pair| {
+        let primary = &pair.source;
+        drop(copy_first_order(&pair, &[]).await);
+        client(primary).await.admin().create_partitions("orders", 2).await.unwrap();
+        pair.hand_over(HandOver::Failover).await;
+        primary.topic("orders").produce(1, "never copied").await;
+
+        let result = Box::pin(fail_back(&pair, consent())).await;
+        assert!(result.is_done, "{result:?}");
+        assert_eq!(values(primary, "orders").await, ["first"]);
+        let saved = names(primary, "__saved.").await;
+        assert_eq!(primary.topic(&saved[0]).fetch(1, 0).await, ["never copied"]);
+    });
+}
+
+#[test]
 fn a_comparison_is_repeated_if_the_standby_deletes_the_records_that_it_reads() {
     simulate(async |pair| {
         let (process, ended) = Box::pin(fail_back_until(&pair, "delete", BEFORE_COMPARISON)).await;
