@@ -13,7 +13,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_model::TopicId;
 use odeon_model::mirror::MirrorProblem;
 
 use self::execution::Execution;
@@ -99,8 +98,6 @@ pub struct TopicAction {
     pub save_bytes: u64,
     /// The primary's topic that gets them.
     pub saved_in: Option<String>,
-    /// The standby's topic that was measured.
-    measured: TopicId,
     /// The plan's notes on its records.
     notes: Vec<String>,
 }

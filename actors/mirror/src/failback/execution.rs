@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use odeon_client::{Acl, ClientError, ConfigChange};
 use odeon_kernel::clock::timeout;
-use odeon_model::TopicId;
 use odeon_model::mirror::{self, MirrorState};
 
 use super::lease::Lease;
@@ -152,9 +151,6 @@ impl Execution<'_> {
             let may_replace = Findings::new(&back.config).accepts(&format!("diverged:{name}"));
             let records = Box::pin(replace::reconcile(back, name, may_replace, &progress)).await?;
             if let Some(action) = result.topics.iter_mut().find(|one| one.name == *name) {
-                if records.is_diverged && action.action != "replace" {
-                    action.measured = TopicId::default();
-                }
                 action.note(&records);
                 if records.is_diverged {
                     result.notes.retain(|note| !action.notes.contains(note));
@@ -165,12 +161,11 @@ impl Execution<'_> {
         if result.topics.iter().any(|one| one.action == "replace") {
             // A topic may have diverged, or been recreated at the standby, since the plan.
             let (survey, _) = self.survey().await?;
+            let sizes = Box::pin(plan::sizes(&back.source)).await?;
             for action in &mut result.topics {
                 if action.action == "replace"
                     && let Some(both) = survey.topics.iter().find(|one| one.name == action.name)
-                    && both.standby.id != action.measured
                 {
-                    let sizes = Box::pin(plan::sizes(&back.source)).await?;
                     Box::pin(action.measure(back, both, &sizes)).await?;
                 }
             }

@@ -193,7 +193,7 @@ impl TopicAction {
         both: &Both,
         sizes: &Sizes,
     ) -> Result<(), ClientError> {
-        (self.measured, self.copy_records, self.copy_bytes) = (both.standby.id, 0, Some(0));
+        (self.copy_records, self.copy_bytes) = (0, Some(0));
         let all = Vec::from_iter(partitions(&both.name, both.standby.partition_count));
         let kept = if self.action == "continue" { both.primary.partition_count } else { 0 };
         let kept = Vec::from_iter(partitions(&both.name, kept));
