@@ -14,7 +14,7 @@ use odeon_model::mirror::{self, MirrorProblem, MirrorSource, MirrorState, PROMOT
 
 use crate::copier::{self, Assignments, Copier, Schemas};
 use crate::endpoint::Endpoint;
-use crate::positions::requests::TOPIC;
+use crate::positions::requests::{Changes, TOPIC};
 use crate::positions::transitions::make_copies;
 use crate::progress::{Area, Progress, request_problem};
 use crate::promote::hand_over::REGISTRY_OWNER;
@@ -173,20 +173,13 @@ pub(crate) async fn follow(
     (source, copy): (&Side, &Side),
     role: Role,
     complete_ms: i64,
-    more: Vec<ConfigChange>,
+    more: Changes,
     is_upgraded: bool,
 ) -> Result<(), ClientError> {
-    let entry = |change| match change {
-        ConfigChange::Set(key, value) => (key, Some(value)),
-        ConfigChange::Unset(key) => (key, None),
-        ConfigChange::Append(..) | ConfigChange::Subtract(..) => {
-            unreachable!("the mirror sets whole values")
-        }
-    };
     let planner = planner(mirror);
     let (desired, mark) = planner.settings(source, copy, role);
     // The settings by which the copy removes records arrive with the mark. The copier changes the others.
-    let mut changes = BTreeMap::from_iter(desired.changes(copy).into_iter().map(entry));
+    let mut changes = BTreeMap::from_iter(desired.changes(copy));
     changes.retain(|key, _| match role {
         Role::Primary => key.as_str() != plan::DELETE_RETENTION,
         Role::Standby => mirror.config.topic_configs.contains_key(key),
@@ -198,7 +191,7 @@ pub(crate) async fn follow(
     for key in [mirror::COMPACTED, mirror::ERROR, PROMOTED_END, REGISTRY_OWNER] {
         changes.extend(copy.own.contains_key(key).then(|| (key.to_owned(), None)));
     }
-    changes.extend(more.into_iter().map(entry));
+    changes.extend(more);
     let is_promoted = MirrorState::of(&copy.own) == Some(MirrorState::Promoted)
         && MirrorSource::of(&copy.own) == Some(planner.source_of(source));
     let promoted = is_promoted.then_some(name);
@@ -410,9 +403,13 @@ impl<'a> Comparison<'a> {
         let mut changes = desired.changes(copy);
         let overrides = &self.mirror.config.topic_configs;
         changes.retain(|change| {
-            matches!(change, ConfigChange::Set(key, _) if overrides.contains_key(key))
+            matches!(change, (key, Some(_)) if overrides.contains_key(key))
                 || !plan::is_deferred(change, &assignment, complete_ms, now_ms)
         });
+        let mut changes = Vec::from_iter(changes.into_iter().map(|change| match change {
+            (key, Some(value)) => ConfigChange::Set(key, value),
+            (key, None) => ConfigChange::Unset(key),
+        }));
         if self.is_upgraded && copy.own.get(mirror::OVERRIDES) != Some(&mark) {
             changes.push(ConfigChange::Set(mirror::OVERRIDES.to_owned(), mark));
         }

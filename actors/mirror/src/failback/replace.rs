@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use odeon_client::{ClientError, ConfigChange};
+use odeon_client::ClientError;
 use odeon_model::ErrorCode;
 use odeon_model::config::MAX_VALUE_BYTES;
 use odeon_model::mirror::{self, MirrorSource, MirrorState};
@@ -135,8 +135,8 @@ pub(super) async fn fence(mirror: &Mirror, name: &str) -> Result<(), MirrorError
     {
         // Retention waits for the copier, so that no record expires before it is saved.
         let stop = vec![
-            ConfigChange::Set(mirror::ERROR.to_owned(), hold()),
-            ConfigChange::Set(mirror::OVERRIDES.to_owned(), of_primary(&side, false)),
+            (mirror::ERROR.to_owned(), Some(hold())),
+            (mirror::OVERRIDES.to_owned(), Some(of_primary(&side, false))),
         ];
         follow(mirror, name, (&source, &side), Role::Primary, 0, stop, true).boxed().await?;
     }

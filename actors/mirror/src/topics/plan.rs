@@ -348,13 +348,13 @@ pub(super) fn refresh(topic: &Assignment, complete_ms: Option<i64>) -> Option<Co
 /// Whether a change waits until a compacted copy has caught up. Raising `delete.retention.ms` at the source, or
 /// ending its compaction, brings no tombstone back, so the copy's value decides until then.
 pub(super) fn is_deferred(
-    change: &ConfigChange,
+    change: &(String, Option<String>),
     topic: &Assignment,
     complete_ms: Option<i64>,
     now_ms: i64,
 ) -> bool {
     let age_ms = now_ms.saturating_sub(complete_ms.unwrap_or(topic.complete_ms));
-    matches!(change, ConfigChange::Set(key, value)
+    matches!(change, (key, Some(value))
         if key == DELETE_RETENTION || (key == "cleanup.policy" && !value.contains("compact")))
         && topic.delete_retention_ms.is_some_and(|period_ms| age_ms > period_ms.max(MIN_REFRESH_MS))
 }

@@ -1,10 +1,10 @@
 //! The settings that a copy gets. Pure.
 
-use odeon_client::ConfigChange;
 use odeon_model::config::{ConfigMap, find_topic, review_setting, validate};
 use odeon_model::mirror::{self, CLEANUP_SETTINGS};
 
 use super::plan::Side;
+use crate::positions::requests::Changes;
 
 /// The starts of the settings that describe a cluster, not a topic's records: they are neither copied nor removed.
 const LOCAL: [&str; 7] = [
@@ -86,16 +86,16 @@ impl Desired {
     }
 
     /// The changes that give a copy these settings.
-    pub(super) fn changes(&self, copy: &Side) -> Vec<ConfigChange> {
+    pub(super) fn changes(&self, copy: &Side) -> Changes {
         let mut changes = Vec::new();
         for (key, value) in &self.settings {
             if !copy.own.get(key).is_some_and(|current| is_same(key, current, value)) {
-                changes.push(ConfigChange::Set(key.clone(), value.clone()));
+                changes.push((key.clone(), Some(value.clone())));
             }
         }
         let extra =
             copy.own.keys().filter(|key| !is_local(key) && !self.settings.contains_key(*key));
-        changes.extend(extra.cloned().map(ConfigChange::Unset));
+        changes.extend(extra.map(|key| (key.clone(), None)));
         changes
     }
 }

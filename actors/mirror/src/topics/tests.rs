@@ -307,9 +307,8 @@ proptest! {
         let changes = |copy: &Side| Desired::new(&source, Some(copy), &ConfigMap::new()).changes(copy);
         for change in changes(&copy) {
             match change {
-                ConfigChange::Set(key, value) => copy.own.insert(key, value),
-                ConfigChange::Unset(key) => copy.own.remove(&key),
-                other => panic!("{other:?}"),
+                (key, Some(value)) => copy.own.insert(key, value),
+                (key, None) => copy.own.remove(&key),
             };
         }
         copy.effective = defaults.into_iter().chain(copy.own.clone()).collect();
