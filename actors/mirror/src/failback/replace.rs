@@ -112,6 +112,7 @@ pub(super) async fn end_outdated(
     topics: &[&Both],
     report: Report<'_>,
 ) -> Result<(), MirrorError> {
+    // The survey's leftovers are older than the states in `topics`, and can lack one that was overtaken since.
     let all = mirror.target.endpoint.cluster().await?.topics();
     let names = Vec::from_iter(all.iter().map(|one| one.name.to_string()));
     for one in Leftover::among(&mirror.target, &names, &mirror.source.id).boxed().await? {
