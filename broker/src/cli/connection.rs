@@ -51,7 +51,7 @@ pub(super) struct ClusterArgs {
     #[arg(
         long,
         value_name = "SECONDS",
-        default_value_t = 30,
+        default_value_t = ClusterArgs::DEFAULT_TIMEOUT.as_secs(),
         value_parser = clap::value_parser!(u64).range(1..=86_400)
     )]
     timeout: u64,
@@ -65,6 +65,8 @@ pub(super) struct ClusterArgs {
 struct EndOfHeading;
 
 impl ClusterArgs {
+    pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
     pub(super) fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout)
     }

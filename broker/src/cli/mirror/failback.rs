@@ -15,14 +15,12 @@ use super::status::{SHOWN, first, section};
 use super::{FailbackArgs, MirrorArgs, RunArgs};
 use crate::cli::printable::printable;
 use crate::cli::secure::quoted;
-use crate::cli::{Failure, interruptible_with, output};
+use crate::cli::{ClusterArgs, Failure, interruptible_with, output};
 
 const INTERRUPTED: &str =
     "Topics may be left read-only in both clusters. Run the command again to continue.";
 /// The shortest time between two lines on the progress of saving or copying.
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
-/// The default of `--timeout`, which printed commands leave out.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(args: FailbackArgs) -> Result<(), Failure> {
     // The properties are the ordinary mirror's, whose source is the primary, unless their source is what --from names.
@@ -212,7 +210,10 @@ fn command_line(command: &str, args: &MirrorArgs) -> String {
         (" -b", args.target.bootstrap.clone()),
         (" --profile", args.target.file.profile.clone()),
         (" --command-config", args.target.file.command_config.as_deref().map(path)),
-        (" --timeout", (timeout != DEFAULT_TIMEOUT).then(|| timeout.as_secs().to_string())),
+        (
+            " --timeout",
+            (timeout != ClusterArgs::DEFAULT_TIMEOUT).then(|| timeout.as_secs().to_string()),
+        ),
     ];
     for (key, value) in &args.set {
         let endings = ["password", "secret", "token", ".key", "jaas.config"];
