@@ -111,14 +111,15 @@ async fn fail_back(
 }
 
 fn reporter(args: &FailbackArgs) -> impl Fn(Step, &str) + Sync {
-    let (clock, last) = (SystemClock::new(), Mutex::new((Step::Check, Duration::ZERO)));
+    let clock = SystemClock::new();
+    let last = Mutex::new((Step::Check, Duration::ZERO, String::new()));
     move |step: Step, detail: &str| {
         let (now, mut last) = (clock.monotonic(), locks::lock(&last));
         let is_frequent = matches!(step, Step::Save | Step::Copy) && step == last.0;
-        if !args.execute || is_frequent && now < last.1 + LINE_INTERVAL {
+        if !args.execute || is_frequent && (now < last.1 + LINE_INTERVAL || detail == last.2) {
             return;
         }
-        *last = (step, now);
+        *last = (step, now, detail.to_owned());
         if args.json {
             // A closed output is no reason to stop half way.
             drop(output::json(&json!({"step": step.name(), "detail": detail})));
