@@ -369,6 +369,7 @@ impl LogManager {
         self.forget_earlier_log(dir, partition)?;
         dir.state.checkpoints.lower(partition, 0)?;
         let mut recovered = self.make_folder(dir, &path, topic_id)?;
+        dir.state.checkpoints.note_created(partition);
         recovered.losses.tail = dir.state.checkpoints.get(LOST_RECORDS, partition).into();
         lock(&dir.missing).remove(partition);
         let place = self.place(path);

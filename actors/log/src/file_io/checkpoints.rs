@@ -4,7 +4,7 @@
 //! above a truncated log's end would make recovery trust unsynced data, and a deleted log's entry would apply to the
 //! next log of that name.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -13,7 +13,7 @@ use odeon_kernel::disk::{SharedDisk, SpaceReserve};
 use odeon_kernel::locks::lock;
 use odeon_model::{Offset, TopicPartition, Uuid};
 
-use crate::error::{LogError, Result, UnlessCorrupt};
+use crate::error::{At, LogError, Result, UnlessCorrupt};
 use crate::format::checkpoint::{
     self, CLEANED_TO, HIGH_WATERMARK, LOG_START, LOST_RECORDS, RECOVERY_POINT, Table,
 };
@@ -29,6 +29,8 @@ pub(crate) struct Checkpoints {
     written: Mutex<HashMap<&'static str, Table>>,
     /// Log start offsets that have advanced. One write of the file saves them all.
     starts: Mutex<Table>,
+    /// The logs that this process has created here.
+    created: Mutex<BTreeSet<TopicPartition>>,
     summaries: Mutex<Summaries>,
 }
 
@@ -40,6 +42,7 @@ impl Checkpoints {
             reserve,
             written: Mutex::default(),
             starts: Mutex::default(),
+            created: Mutex::default(),
             summaries: Mutex::default(),
         }
     }
@@ -126,10 +129,36 @@ impl Checkpoints {
         if old == Some(&new) {
             return Ok(());
         }
+        let is_added =
+            |partition: &TopicPartition| old.is_none_or(|old| !old.contains_key(partition));
+        if name == RECOVERY_POINT && new.keys().any(is_added) {
+            // After a power loss, an entry without its partition directory would count as a loss.
+            self.disk.sync_dir(&self.dir).at("syncing", &self.dir)?;
+        }
         let write = || checkpoint::write_offsets(&self.disk, &self.dir.join(name), &new);
         self.reserve.retry(LogError::is_out_of_room, write)?;
         written.insert(name, new);
         Ok(())
+    }
+
+    /// Notes a new log for [`Checkpoints::save_created`]. Does no I/O.
+    pub(crate) fn note_created(&self, partition: &TopicPartition) {
+        lock(&self.created).insert(partition.clone());
+    }
+
+    /// Gives a new log a recovery point, so that a start notices if it is missing. One write covers all new logs.
+    pub(crate) fn save_created(&self, partition: &TopicPartition) -> Result<()> {
+        let is_new = lock(&self.created).contains(partition);
+        if !is_new || self.get(RECOVERY_POINT, partition).is_some() {
+            return Ok(());
+        }
+        self.update(RECOVERY_POINT, |table| {
+            let mut table = table.clone();
+            for created in lock(&self.created).iter() {
+                table.entry(created.clone()).or_default();
+            }
+            table
+        })
     }
 
     /// Notes a log's new start offset for [`Checkpoints::save_start`]. Does no I/O.
@@ -197,6 +226,7 @@ impl Checkpoints {
         partition: &TopicPartition,
         is_there: impl Fn(&TopicPartition) -> bool,
     ) -> Result<()> {
+        lock(&self.created).remove(partition);
         for name in ALL {
             if self.get(name, partition).is_some() {
                 self.update(name, |table| {

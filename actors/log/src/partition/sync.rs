@@ -11,7 +11,7 @@ use odeon_kernel::locks::lock;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::Offset;
 
-use crate::error::{At, Result};
+use crate::error::{At, Result, later_if_full};
 use crate::file_io::dir::DirState;
 use crate::partition::segment::Segment;
 use crate::partition::shared::{Shared, Unsynced};
@@ -81,7 +81,11 @@ impl SyncJob {
     /// retried, because the kernel may have dropped the unwritten pages. The exception is a lack of file descriptors:
     /// no fsync has failed then, and the next writer's sync covers the files.
     pub fn run(self) -> SyncDone {
-        let result = sync_all(&self.shared, &self.dir, &self.work);
+        let mut result = sync_all(&self.shared, &self.dir, &self.work);
+        if result.is_ok() && self.work.made {
+            let saved = self.dir.checkpoints.save_created(&self.shared.partition);
+            result = later_if_full(saved).inspect_err(|error| self.dir.check_io(error));
+        }
         if result.is_ok() {
             self.shared.prepare_spare(self.work.size_bytes);
         }

@@ -2,6 +2,7 @@
 
 mod fixture;
 mod model;
+mod new_logs;
 mod power;
 mod switching;
 mod tails;

@@ -81,6 +81,7 @@ impl LogManager {
         let root = dir.state.path();
         *lock(&dir.unreplayed) = dir.state.journal.read(dir.clean)?;
         let missing = self.find_missing(dir)?;
+        self.forget_incomplete(dir, &missing)?;
         summary.journaled += lock(&dir.unreplayed).len();
         self.sync_batch.defer_syncs(dir.tree.as_deref());
         let loaded = self.load_logs(dir, summary);

@@ -13,10 +13,12 @@ use odeon_model::{Offset, TopicPartition, Uuid};
 
 use super::LogManager;
 use super::dir::Dir;
-use crate::error::{At, Result};
+use crate::error::{At, Result, later_if_full};
 use crate::file_io::quarantine;
 use crate::format::checkpoint::{LOST_RECORDS, RECOVERY_POINT, read_topic_id};
-use crate::format::names::{DELETE_DIR, parse_dir_name, parse_retired_dir_name};
+use crate::format::names::{
+    DELETE_DIR, STRAY_DIR, dir_name, parse_dir_name, parse_retired_dir_name,
+};
 use crate::partition::log::Log;
 use crate::partition::recovery::Recovered;
 
@@ -76,11 +78,12 @@ impl LogManager {
         }
     }
 
-    /// Returns the partitions that had records in `dir` and now have no directory anywhere, with their known ends.
+    /// Returns the partitions that may have had records in `dir` and have no directory anywhere, with their known ends.
     pub(super) fn find_missing(&self, dir: &Dir) -> Result<BTreeMap<TopicPartition, Offset>> {
         let checkpoints = &dir.state.checkpoints;
         let mut missing = checkpoints.table(RECOVERY_POINT);
-        missing.retain(|_, point| *point > 0);
+        // After a crash, a log may have had records although its recovery point is 0.
+        missing.retain(|_, point| *point > 0 || !dir.clean);
         let journal = lock(&dir.unreplayed);
         let last_entries = journal.values().filter_map(|entries| entries.last());
         let ends = last_entries.map(|entry| (entry.partition.clone(), entry.end_offset));
@@ -118,8 +121,38 @@ impl LogManager {
             for partition in entries.iter().filter_map(|entry| parse(&entry.name)) {
                 missing.remove(&partition);
             }
+            // Without a topic id, a log that was just set aside would count as a loss of the next topic of its name.
+            for stray in
+                entries.iter().filter_map(|entry| parse_retired_dir_name(&entry.name, STRAY_DIR))
+            {
+                if missing.get(&stray) == Some(&0)
+                    && checkpoints.get(LOST_RECORDS, &stray).is_none()
+                {
+                    missing.remove(&stray);
+                }
+            }
         }
         Ok(missing)
+    }
+
+    /// Drops the recovery points of the logs that were never synced and lack their topic id. Loading removes their
+    /// directories, which must not count as missing if this start is interrupted.
+    pub(super) fn forget_incomplete(
+        &self,
+        dir: &Dir,
+        missing: &BTreeMap<TopicPartition, Offset>,
+    ) -> Result<()> {
+        let checkpoints = &dir.state.checkpoints;
+        if !checkpoints.has_recovery_points() {
+            return Ok(());
+        }
+        let has_id = |partition: &TopicPartition| {
+            let folder = dir.state.path().join(dir_name(partition));
+            matches!(read_topic_id(&self.disk, &folder), Ok(Some(_)))
+        };
+        let mut points = checkpoints.table(RECOVERY_POINT);
+        points.retain(|name, point| *point > 0 || missing.contains_key(name) || has_id(name));
+        later_if_full(checkpoints.update(RECOVERY_POINT, |_| points))
     }
 
     /// Reports and saves the losses of a directory that was just loaded.
