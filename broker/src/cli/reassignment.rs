@@ -274,7 +274,8 @@ impl Mover {
                 latest.filter(|_| latest != earlier_throttle).map(|(_, rate)| rate).or(throttle);
             match throttle.filter(|_| index > 0 && !self.has_goals) {
                 Some(rate) => {
-                    Box::pin(throttle::advance(&self.admin, &previous, &batch, rate)).await?;
+                    let next = Box::pin(throttle::advance(&self.admin, &previous, &batch, rate));
+                    throttle = Some(next.await?);
                     self.submit(&batch, throttle).await?;
                 }
                 None => self.start(&batch, throttle).await?,

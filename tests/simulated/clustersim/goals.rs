@@ -186,6 +186,20 @@ fn a_later_batch_keeps_a_changed_partition_and_a_changed_rate() {
 }
 
 #[test]
+fn a_throttle_without_goals_sets_rates_only_on_the_nodes_of_its_moves() {
+    const RATE: &str = "leader.replication.throttled.rate";
+    scenario(|cluster| async move {
+        disable_goals(&cluster).await;
+        run(&cluster, &format!("cluster config set --node 1 {RATE}=777")).await;
+        interrupt(&cluster, "partition reassign t:0 --replicas 2,4").await;
+        let image = cluster.newest_image().unwrap();
+        for (node, rate) in [(1, "777"), (2, "1"), (3, "1"), (4, "1")] {
+            assert_eq!(image.config_map(&ConfigResource::broker(node))[RATE], rate);
+        }
+    });
+}
+
+#[test]
 fn an_upgrade_turns_the_throttle_of_an_interrupted_command_into_the_rate_of_its_move() {
     scenario(|cluster| async move {
         disable_goals(&cluster).await;

@@ -23,14 +23,18 @@ fn is_wildcard(config: &ConfigDetails) -> bool {
     config.value.as_deref().is_some_and(|value| value.trim() == "*")
 }
 
-/// Limits the copying for these moves to `rate` bytes per second on each node.
+/// The nodes of the moves that copy a replica.
+fn nodes_of(moves: &[Move]) -> BTreeSet<NodeId> {
+    let copying = moves.iter().filter(|one| one.added().next().is_some());
+    copying.flat_map(|one| one.from.iter().chain(&one.to)).copied().collect()
+}
+
+/// Limits the copying for these moves to `rate` bytes per second on each of their nodes.
 pub(super) async fn apply(admin: &Admin, moves: &[Move], rate: u64) -> Result<(), Failure> {
     edit_lists(admin, moves, ConfigChange::Append).await?;
-    if moves.iter().all(|one| one.added().next().is_none()) {
-        return Ok(());
-    }
+    let nodes = nodes_of(moves);
     let set = RATES.map(|key| ConfigChange::Set(key.to_owned(), rate.to_string()));
-    alter_nodes(admin, &set).await
+    alter_nodes(admin, |node| nodes.contains(&node), &set).await
 }
 
 /// Prints a note if a topic's settings throttle one of these reassignments.
@@ -58,23 +62,43 @@ pub(super) async fn note_earlier(admin: &Admin, moves: &[Move]) -> Result<(), Fa
     Ok(())
 }
 
-/// Replaces finished moves by the next on the lists, whose length is limited. The rates stay as they are now, unless
-/// another command has removed them between the batches.
+/// Replaces finished moves by the next on the lists, whose length is limited. Returns the rate of the next moves:
+/// `rate`, or the lowest that has replaced it on a node of the finished moves.
 pub(super) async fn advance(
     admin: &Admin,
     finished: &[Move],
     next: &[Move],
-    rate: u64,
-) -> Result<(), Failure> {
-    let mut configs = Vec::new();
-    if let Some(live) = admin.brokers().await?.into_iter().find(|one| !one.fenced) {
-        configs = admin.describe_configs(&ConfigResource::Broker(live.broker.id)).await?;
+    mut rate: u64,
+) -> Result<u64, Failure> {
+    let nodes = nodes_of(finished);
+    let mut rates = BTreeSet::new();
+    for node in admin.brokers().await? {
+        if !node.fenced && nodes.contains(&node.broker.id) {
+            // A node that has just been emptied may be stopping, which must not end the plan.
+            match admin.describe_configs(&ConfigResource::Broker(node.broker.id)).await {
+                Ok(configs) => rates.extend(configs.iter().find_map(own_rate)),
+                Err(error) => output::note(&format!(
+                    "warning: cannot read the throttle rate of node {}: {error}",
+                    node.broker.id
+                )),
+            }
+        }
     }
-    match configs.iter().any(|one| one.name == RATES[0] && one.source == ConfigSource::Broker) {
-        true => edit_lists(admin, next, ConfigChange::Append).await?,
-        false => apply(admin, next, rate).await?,
+    rates.remove(&rate);
+    if let Some(changed) = rates.pop_first() {
+        output::note(&format!(
+            "Continuing with the changed throttle of {changed} bytes per second."
+        ));
+        rate = changed;
     }
-    edit_lists(admin, finished, ConfigChange::Subtract).await
+    apply(admin, next, rate).await?;
+    edit_lists(admin, finished, ConfigChange::Subtract).await?;
+    Ok(rate)
+}
+
+fn own_rate(config: &ConfigDetails) -> Option<u64> {
+    let is_own = config.name == RATES[0] && config.source == ConfigSource::Broker;
+    config.value.as_deref().filter(|_| is_own)?.parse().ok()
 }
 
 async fn edit_lists(
@@ -129,7 +153,7 @@ pub(super) async fn remove_if_idle(admin: &Admin, is_throttled: bool) -> Result<
         return Ok(());
     }
     let unset = RATES.map(|key| ConfigChange::Unset(key.to_owned()));
-    alter_nodes(admin, &unset).await?;
+    alter_nodes(admin, |_| true, &unset).await?;
     alter_topics(admin, changes).await?;
     output::note("The throttle is removed.");
     Ok(())
@@ -148,9 +172,16 @@ async fn alter_topics(
     Ok(())
 }
 
-async fn alter_nodes(admin: &Admin, changes: &[ConfigChange]) -> Result<(), Failure> {
+async fn alter_nodes(
+    admin: &Admin,
+    is_selected: impl Fn(NodeId) -> bool,
+    changes: &[ConfigChange],
+) -> Result<(), Failure> {
     for one in admin.brokers().await? {
         let node = one.broker.id;
+        if !is_selected(node) {
+            continue;
+        }
         match admin.alter_configs(&ConfigResource::Broker(node), changes).await {
             Err(error) if one.fenced => {
                 output::note(&format!(
