@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_actors::partition::{Acks, Origin};
+use odeon_client::{Client, ConfigChange};
 use odeon_kernel::Rng;
 use odeon_kernel::sim::{self, SimClock};
 use odeon_log::Log;
@@ -13,11 +14,13 @@ use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition, tags};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages as m;
 use odeon_records::{BatchBuilder, PreparedBatch};
-use odeon_tests::cluster::TestTopic;
 use odeon_tests::cluster::ops::AttemptError;
+use odeon_tests::cluster::{Protocol, TestTopic, TransactionalProducer};
 use odeon_tests::node::produce_request;
 use odeon_tests::records::{batch, batch_from, batch_of, headers, marker, transactional};
 use odeon_tests::{ClusterBuilder, TestCluster};
+
+use crate::client_machine::observer;
 
 const TOPIC: &str = "orders";
 const SOURCE: &str = "source/AAAAAAAAAAAAAAAAAAAAAg";
@@ -246,15 +249,39 @@ fn local_markers_take_no_offset_and_end_no_copied_transaction() {
 
 #[test]
 fn a_local_transaction_that_began_before_a_take_over_still_commits() {
+    simulate(1, &[], &[(mirror::OVERRIDES, "failback.replaces.A")], |world| async move {
+        assert_eq!(world.write(after(0), &[at(0, &["copied"])]).await, (OK, 1));
+        world.set(mirror::STATE, "sealed").await.unwrap();
+        world.set(mirror::STATE, "promoted").await.unwrap();
+        world.set(mirror::PROMOTED_END, "1").await.unwrap();
+        let mut producer = TransactionalProducer::new(&world.cluster, "bank", Protocol::Classic);
+        producer.take_over(60_000).await.unwrap();
+        producer.send(TOPIC, 0, "local").await.unwrap();
+        let admin = Box::pin(Client::with_config(observer(&world.cluster))).await.unwrap().admin();
+        let release = [ConfigChange::Unset(mirror::STATE.to_owned())];
+        Box::pin(admin.alter_topic_configs(TOPIC, &release)).await.unwrap();
+        world.set(mirror::STATE, "copying").await.unwrap();
+        assert_eq!(world.write(after(2), &[]).await, (OK, 2));
+        producer.end(true).await.unwrap();
+        world.until_all("the marker is written", |log| log.view().log_end() == 3).await;
+    });
+}
+
+#[test]
+fn a_local_producers_marker_does_not_end_its_earlier_transaction_that_a_mirror_brought_back() {
     simulate(1, &[], &[], |world| async move {
-        let (id, _) = world.cluster.client("application").init_producer(1).await.unwrap();
+        let mut producer = TransactionalProducer::new(&world.cluster, "bank", Protocol::Classic);
+        producer.take_over(60_000).await.unwrap();
+        let id = producer.producer().0;
         let batches = [moved(transactional((id, 0, 0), "a"), 0)];
         assert_eq!(world.write(after(0), &batches).await, (OK, 1));
-        let routes = world.cluster.with_node(1, |node| node.handle().routing.all()).unwrap();
-        let route = routes.iter().find(|route| &*route.view.topic == TOPIC).unwrap();
-        let origin = Origin::Marker { transaction_version: 0 };
-        route.leader.append(marker(id, true), Acks::All, origin).await.unwrap().unwrap();
-        assert_eq!(route.view.last_stable_offset(), 2);
+        for commits in [true, false] {
+            producer.add(TOPIC, 0).await.unwrap();
+            producer.end(commits).await.unwrap();
+        }
+        // This waits for the markers.
+        producer.take_over(60_000).await.unwrap();
+        assert_eq!(world.write(after(1), &[moved(marker(id, false), 1)]).await, (OK, 2));
     });
 }
 

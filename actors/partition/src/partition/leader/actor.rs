@@ -11,7 +11,7 @@ use odeon_kernel::{Blocking, SharedClock, Stall, Stalls, TaskGuard};
 use odeon_log::{Lease, Log, LogWriter};
 use odeon_metadata::PartitionImage;
 use odeon_model::config::TopicConfig;
-use odeon_model::{ErrorCode, LeaderEpoch, NodeId};
+use odeon_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::hand_over::HandOver;
@@ -134,6 +134,8 @@ pub(super) struct Leading {
     doubtful_until: Duration,
     /// Until this time, a producer's earlier batch may have been held back because the topic was a copy.
     held_until: Duration,
+    /// All records from this offset on came from a mirror. Earlier ones may have too.
+    mirrored_from: Option<Offset>,
 }
 
 mod insync;
@@ -211,7 +213,6 @@ impl Actor for PartitionLeader {
             flushed: offsets.durable_end(),
             high_watermark: offsets.high_watermark(),
         };
-        let decide = LeaderState::new(replicas, Rules::from(&*arguments.config), begins);
         // A sole replica can have had a predecessor too, before a reassignment.
         let has_peers = arguments.changer.image().brokers().nth(1).is_some();
         let lost = match !is_restart && arguments.leader_epoch > 0 && has_peers {
@@ -221,9 +222,9 @@ impl Actor for PartitionLeader {
         let mut leading = Leading {
             doubtful_until: now + IN_FLIGHT * u32::from(is_restart || arguments.leader_epoch > 0),
             stall: arguments.stalls.track(&writing::WRITING),
+            decide: LeaderState::new(replicas, Rules::from(&*arguments.config), begins),
             arguments,
             writer,
-            decide,
             unwritten: Vec::new(),
             ticket: None,
             deferred_ack: None,
@@ -240,6 +241,7 @@ impl Actor for PartitionLeader {
             appended_ms: 0,
             lost,
             held_until: Duration::ZERO,
+            mirrored_from: None,
         };
         leading.resume_hand_over(&myself);
         leading.begin_guards()?;

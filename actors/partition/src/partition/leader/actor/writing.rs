@@ -12,7 +12,7 @@ use odeon_kernel::StallKind;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_log::{Deferral, LogError, Staged};
 use odeon_metadata::ConfigResource;
-use odeon_model::{ErrorCode, Offset};
+use odeon_model::{ErrorCode, Offset, ProducerId};
 use odeon_records::{PreparedBatch, TimestampType};
 use ractor::ActorRef;
 use tokio::sync::oneshot;
@@ -23,7 +23,7 @@ use crate::partition::leader::lost::PIPELINED;
 use crate::partition::leader::message::{
     Acks, AppendError, AppendReply, Appended, LeaderMsg, Origin,
 };
-use crate::partition::leader::mirror::{MirrorWrite, is_local_producer};
+use crate::partition::leader::mirror::{MirrorWrite, is_local_producer, is_replacement};
 use crate::partition::log_error_code;
 use crate::partition::rejected::{BatchId, FirstBatch};
 use crate::partition::summaries::Event;
@@ -357,6 +357,7 @@ impl Leading {
             return;
         }
         let start = self.writer.staged_end();
+        self.mirrored_from.get_or_insert(start);
         let is_misplaced = write.append.expected_end.is_some_and(|end| end != start);
         let counts = write.batches.iter().map(|batch| batch.header().record_count.unsigned_abs());
         let traffic = (write.size_bytes() as u64, counts.map(u64::from).sum());
@@ -400,6 +401,16 @@ impl Leading {
         self.writer.advance_to(write.append.advance_to)
     }
 
+    /// Whether a mirror has brought the open transaction of one of this cluster's producers. Its marker comes from the
+    /// mirror too. A local marker belongs to a later transaction of that producer.
+    fn is_copied_back(&self, id: ProducerId) -> bool {
+        let image = self.arguments.changer.image();
+        let first = || self.writer.producers().ok()?.get(id)?.current_txn_first_offset;
+        is_local_producer(&image, id)
+            && (is_replacement(&image, &ConfigResource::topic(self.arguments.view.topic.clone()))
+                || self.mirrored_from.is_some_and(|from| first() >= Some(from)))
+    }
+
     /// Returns the reply to a batch that must not be written because the topic is a copy, or `None` to write it.
     fn hold_back(
         &mut self,
@@ -407,13 +418,16 @@ impl Leading {
         origin: Origin,
     ) -> Option<Result<Appended, AppendError>> {
         if !self.arguments.is_copy() || is_planted(Bug::UnfencedCopy) {
+            self.mirrored_from = None;
             return None;
         }
         let header = batch.header();
         if !matches!(origin, Origin::Marker { .. }) {
             self.lose(header.into());
             self.held_until = self.arguments.clock.monotonic() + PIPELINED;
-        } else if !self.writer.is_in_transaction(header.producer_id) {
+        } else if !self.writer.is_in_transaction(header.producer_id)
+            || self.is_copied_back(header.producer_id)
+        {
             // The transaction has no records here. The log will not fence its late batches, so their guards must.
             let skipped = self.begin_guards().map(|()| Appended {
                 base_offset: -1,
