@@ -249,11 +249,10 @@ fn local_markers_take_no_offset_and_end_no_copied_transaction() {
 
 #[test]
 fn a_local_transaction_that_began_before_a_take_over_still_commits() {
-    simulate(1, &[], &[(mirror::OVERRIDES, "failback.replaces.A")], |world| async move {
+    simulate(1, &[], &[], |world| async move {
         assert_eq!(world.write(after(0), &[at(0, &["copied"])]).await, (OK, 1));
         world.set(mirror::STATE, "sealed").await.unwrap();
         world.set(mirror::STATE, "promoted").await.unwrap();
-        world.set(mirror::PROMOTED_END, "1").await.unwrap();
         let mut producer = TransactionalProducer::new(&world.cluster, "bank", Protocol::Classic);
         producer.take_over(60_000).await.unwrap();
         producer.send(TOPIC, 0, "local").await.unwrap();

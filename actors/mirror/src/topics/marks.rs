@@ -1,7 +1,6 @@
 //! The entries of a copy's [`OVERRIDES`], which outlast its promotion. Pure.
 //!
-//! Brokers read the names of the cleanup settings that apply to the copy, and [`REPLACES`]. The other entries are for
-//! the way back.
+//! Brokers read only the names of the cleanup settings that apply to the copy. The other entries are for the way back.
 
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{CLEANUP_SETTINGS, MirrorSource, MirrorState, OVERRIDES, origin_of};
@@ -14,9 +13,6 @@ pub(crate) const WAS_COMPACTED: &str = "was.compacted";
 /// A primary's topic was created again, and no cluster knew its replicas and settings.
 pub(crate) const UNCONFIRMED: &str = "unconfirmed";
 /// Precedes the id of the topic that a fresh copy replaces. It ends when applications may have written to the copy.
-///
-/// The partition leader's `is_replacement` has the same text. It skips local transaction markers in a copy with this
-/// entry and no promoted end, so a change that removes the promoted end must also remove the entry.
 pub(crate) const REPLACES: &str = "failback.replaces.";
 pub(super) const PRIMARY: &str = "primary";
 const STANDBY: &str = "standby";

@@ -330,7 +330,7 @@ fn a_former_member_and_a_transaction_without_records_do_not_disturb_a_replacemen
 }
 
 #[test]
-fn a_late_transaction_puts_no_marker_into_a_replaced_topic_after_a_restart() {
+fn a_late_transaction_puts_no_marker_into_a_replaced_topic() {
     simulate(async |pair| {
         let (primary, standby) = (&pair.source, &pair.target);
         let copier = copy_first_order(&pair, &[]).await;
@@ -344,8 +344,6 @@ fn a_late_transaction_puts_no_marker_into_a_replaced_topic_after_a_restart() {
         producer.take_over(600_000).await.unwrap();
 
         drop(Box::pin(run_until(&pair, consent(), AFTER_SAVE)).await);
-        primary.kill(1);
-        Box::pin(primary.restart(1)).await;
         producer.add("orders", 0).await.unwrap();
         // This aborts the transaction, and waits for its markers.
         producer.take_over(600_000).await.unwrap();

@@ -23,14 +23,6 @@ pub(crate) fn is_local_producer(image: &MetadataImage, id: ProducerId) -> bool {
     id >> 32 == image.next_producer_id() >> 32
 }
 
-/// Whether a failback has created this copy, and applications have never been able to write to it. The change that
-/// removes a promoted end also removes the entry.
-pub(super) fn is_replacement(image: &MetadataImage, topic: &ConfigResource) -> bool {
-    let entries = image.config_value(topic, mirror::OVERRIDES);
-    entries.is_some_and(|all| all.split(',').any(|one| one.starts_with("failback.replaces.")))
-        && image.config_value(topic, mirror::PROMOTED_END).is_none()
-}
-
 fn error(code: ErrorCode, message: impl ToString) -> AppendError {
     AppendError { code, message: Some(message.to_string()) }
 }

@@ -23,7 +23,7 @@ use crate::partition::leader::lost::PIPELINED;
 use crate::partition::leader::message::{
     Acks, AppendError, AppendReply, Appended, LeaderMsg, Origin,
 };
-use crate::partition::leader::mirror::{MirrorWrite, is_local_producer, is_replacement};
+use crate::partition::leader::mirror::{MirrorWrite, is_local_producer};
 use crate::partition::log_error_code;
 use crate::partition::rejected::{BatchId, FirstBatch};
 use crate::partition::summaries::Event;
@@ -404,11 +404,9 @@ impl Leading {
     /// Whether a mirror has brought the open transaction of one of this cluster's producers. Its marker comes from the
     /// mirror too. A local marker belongs to a later transaction of that producer.
     fn is_copied_back(&self, id: ProducerId) -> bool {
-        let image = self.arguments.changer.image();
         let first = || self.writer.producers().ok()?.get(id)?.current_txn_first_offset;
-        is_local_producer(&image, id)
-            && (is_replacement(&image, &ConfigResource::topic(self.arguments.view.topic.clone()))
-                || self.mirrored_from.is_some_and(|from| first() >= Some(from)))
+        is_local_producer(&self.arguments.changer.image(), id)
+            && self.mirrored_from.is_some_and(|from| first() >= Some(from))
     }
 
     /// Returns the reply to a batch that must not be written because the topic is a copy, or `None` to write it.
