@@ -17,7 +17,7 @@ use crate::error::{At, Result, later_if_full};
 use crate::file_io::quarantine;
 use crate::format::checkpoint::{LOST_RECORDS, RECOVERY_POINT, read_topic_id};
 use crate::format::names::{
-    DELETE_DIR, STRAY_DIR, dir_name, parse_dir_name, parse_retired_dir_name,
+    DELETE_DIR, FUTURE_DIR, STRAY_DIR, dir_name, parse_dir_name, parse_retired_dir_name,
 };
 use crate::partition::log::Log;
 use crate::partition::recovery::Recovered;
@@ -121,14 +121,17 @@ impl LogManager {
             for partition in entries.iter().filter_map(|entry| parse(&entry.name)) {
                 missing.remove(&partition);
             }
-            // Without a topic id, a log that was just set aside would count as a loss of the next topic of its name.
-            for stray in
-                entries.iter().filter_map(|entry| parse_retired_dir_name(&entry.name, STRAY_DIR))
-            {
-                if missing.get(&stray) == Some(&0)
-                    && checkpoints.get(LOST_RECORDS, &stray).is_none()
+            // A recovery point of 0 may be that of a log that was just set aside, or that was moving here.
+            let unused = |name: &str| {
+                parse_retired_dir_name(name, STRAY_DIR)
+                    .or_else(|| parse_retired_dir_name(name, FUTURE_DIR))
+            };
+            for partition in entries.iter().filter_map(|entry| unused(&entry.name)) {
+                if std::ptr::eq(other, dir)
+                    && missing.get(&partition) == Some(&0)
+                    && checkpoints.get(LOST_RECORDS, &partition).is_none()
                 {
-                    missing.remove(&stray);
+                    missing.remove(&partition);
                 }
             }
         }

@@ -69,3 +69,16 @@ fn power_losses_before_and_during_a_start_make_no_empty_log_a_loss() {
         }
     }
 }
+
+#[test]
+fn a_power_loss_during_its_move_makes_no_empty_log_a_loss() {
+    let start = |disk: &SimDisk| open_dirs(disk, &[DIR, "/other"], 1 << 20, 2).unwrap().0;
+    let disk = SimDisk::new(clock());
+    let manager = start(&disk);
+    manager.create(&name(0), TOPIC_ID, LogConfig::default()).unwrap();
+    assert!(manager.begin_move(&name(0), Path::new("/other")).unwrap());
+    let finish = || assert_eq!(manager.advance_move(&name(0), 1).unwrap(), crate::MoveStep::Done);
+    for state in power_losses(&disk, finish) {
+        assert_eq!(start(&state).losses(), []);
+    }
+}
