@@ -252,7 +252,7 @@ impl Mover {
         let extra = moves.iter().filter(|one| is_extra(one)).count();
         let (first, rest) = moves.split_at(moves.len().min(extra + BATCH.saturating_sub(started)));
         let earlier_throttle = self.listed_goals().await?.last_throttle;
-        let mut previous = Vec::new();
+        let (mut previous, mut last) = (Vec::new(), Vec::new());
         let mut changed = Vec::new();
         let batches = [first].into_iter().chain(rest.chunks(BATCH));
         for (index, planned) in batches.filter(|batch| !batch.is_empty()).enumerate() {
@@ -274,13 +274,13 @@ impl Mover {
                 latest.filter(|_| latest != earlier_throttle).map(|(_, rate)| rate).or(throttle);
             match throttle.filter(|_| index > 0 && !self.has_goals) {
                 Some(rate) => {
-                    let next = Box::pin(throttle::advance(&self.admin, &previous, &batch, rate));
-                    throttle = Some(next.await?);
+                    let next = throttle::advance(&self.admin, &previous, &last, &batch, rate);
+                    throttle = Some(Box::pin(next).await?);
                     self.submit(&batch, throttle).await?;
                 }
                 None => self.start(&batch, throttle).await?,
             }
-            Box::pin(self.wait(&batch, &mut progress)).await?;
+            last = Box::pin(self.wait(&batch, &mut progress)).await?;
             previous = batch;
         }
         drop(progress);
@@ -312,10 +312,12 @@ impl Mover {
         self.start(&moves, None).await?;
         moves.retain(|one| !one.is_started() && one.added().next().is_none());
         let mut progress = Progress::new(&moves, &Default::default(), self.clock.monotonic());
-        self.wait(&moves, &mut progress).await
+        self.wait(&moves, &mut progress).await.map(drop)
     }
 
-    async fn wait(&self, batch: &[Move], progress: &mut Progress) -> Result<(), Failure> {
+    /// Waits for moves. Returns those that were the last to finish copying.
+    async fn wait(&self, batch: &[Move], progress: &mut Progress) -> Result<Vec<Move>, Failure> {
+        let mut last = Vec::new();
         let (mut pending, mut movable_at) = (batch.to_vec(), self.clock.monotonic());
         while !pending.is_empty() {
             let layout = Layout::fetch_for(&self.admin, &pending).await?;
@@ -324,6 +326,9 @@ impl Mover {
             pending = rest;
             let now = self.clock.monotonic();
             progress.finish(&done);
+            if done.iter().any(|one| one.added().next().is_some()) {
+                last = done;
+            }
             if progress.is_due(now) {
                 let sizes = replica_sizes(&self.admin, &pending, self.node_timeout).await?;
                 progress.report(&pending, &sizes, now);
@@ -337,7 +342,7 @@ impl Mover {
                 self.clock.sleep(POLL_INTERVAL).await;
             }
         }
-        Ok(())
+        Ok(last)
     }
 
     /// Elects the preferred replicas of partitions, and waits until they lead. A replica that is catching up gets

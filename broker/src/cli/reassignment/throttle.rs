@@ -63,14 +63,15 @@ pub(super) async fn note_earlier(admin: &Admin, moves: &[Move]) -> Result<(), Fa
 }
 
 /// Replaces finished moves by the next on the lists, whose length is limited. Returns the rate of the next moves:
-/// `rate`, or the lowest that has replaced it on a node of the finished moves.
+/// `rate`, or the lowest that has replaced it on a node of the `last` to finish. Other nodes may have missed a change.
 pub(super) async fn advance(
     admin: &Admin,
     finished: &[Move],
+    last: &[Move],
     next: &[Move],
     mut rate: u64,
 ) -> Result<u64, Failure> {
-    let nodes = nodes_of(finished);
+    let nodes = nodes_of(last);
     let mut rates = BTreeSet::new();
     for node in admin.brokers().await? {
         if !node.fenced && nodes.contains(&node.broker.id) {
