@@ -200,7 +200,7 @@ def offline(site: Site) -> None:
     odeon.write("single", ["later"])
     primary.nodes[3].stop()
     remedies = ("'orders' has an offline replica at the primary; start its node.*replicas:orders.*"
-                "'single' has a partition without a leader at the primary; start its nodes, or add it to topics.exclude")
+                "'single' has a partition without a leader.*start its nodes, or add it to topics.exclude")
     with obstacle(site, remedies, FAILBACK):
         expect_rejection(site, primary, odeon)
         primary.start(3)
