@@ -87,11 +87,10 @@ def fail_back(site: Site, primary: Odeon, odeon: Odeon, options: str = "--wait 1
     expect_positions(primary, odeon, "buyers")
 
 
-def expect_rejection(site: Site, primary: Odeon, odeon: Odeon) -> str:
-    """The failback must fail before it changes a topic. Returns its output."""
-    output = site.run(f"{FAILBACK} --execute 2>&1", code=1)
+def expect_rejection(site: Site, primary: Odeon, odeon: Odeon) -> None:
+    """The failback must fail before it changes a topic."""
+    site.run(f"{FAILBACK} --execute", code=1)
     assert not primary.json("mirror status")["topics"] and odeon.state("orders") == "promoted"
-    return output
 
 
 @contextmanager
@@ -179,13 +178,10 @@ def failback_state(site: Site) -> None:
             cluster.run("acl add mirror all 'group:*'")
         cluster.run("acl add mirror all topic:orders")
         cluster.run("acl add mirror describe 'topic:*'")
-    primary.run("acl remove mirror all,read 'topic:*'")
-    with obstacle(site, "the primary's topic __odeon_mirror cannot be read.*all operations on it", FAILBACK):
-        expect_rejection(site, primary, odeon)
-        primary.run("acl add mirror all topic:__odeon_mirror")
-    odeon.run("acl remove mirror all 'topic:*'")
-    assert re.search("__odeon_mirror.*TOPIC_AUTHORIZATION_FAILED", expect_rejection(site, primary, odeon))
-    odeon.run("acl add mirror all topic:__odeon_mirror")
+        cluster.run(f"acl remove mirror {'all,read' if cluster is primary else 'all'} 'topic:*'")
+        with obstacle(site, f"the {role}'s topic __odeon_mirror cannot be read.*all operations on it", FAILBACK):
+            expect_rejection(site, primary, odeon)
+            cluster.run("acl add mirror all topic:__odeon_mirror")
     fail_back(site, primary, odeon)
 
 
@@ -215,7 +211,7 @@ def offline(site: Site) -> None:
 
 
 def overtaken(site: Site) -> None:
-    """A failback is stopped while it waits for the standby's consumer, and a failover promotes the primary."""
+    """A failover at the primary ends a failback that waits for a consumer to leave the standby."""
     primary, odeon = Odeon(site, "primary"), Odeon(site)
     configure(site, PLAINTEXT)
     fill(primary)
@@ -229,8 +225,8 @@ def overtaken(site: Site) -> None:
     failback = site.start("failback", f"{FAILBACK} --execute")
     failback.wait_for("move:")
     expect_positions(odeon, primary, "buyers")
-    failback.stop()
     primary.run("mirror failover --execute")
+    assert failback.process.wait(120) == 1 and failback.shows("has ended this failback.*--keep-primary"), str(failback)
     assert "promoted already; add --keep-primary" in site.run(f"{FAILBACK} --execute 2>&1", code=1)
     with obstacle(site, "the standby is in use.*stop its applications", f"{FAILBACK} --keep-primary"):
         consumer.close()

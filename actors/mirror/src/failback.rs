@@ -18,6 +18,7 @@ use odeon_model::mirror::MirrorProblem;
 use self::execution::Execution;
 use self::lease::Lease;
 use self::survey::Survey;
+use crate::comparison::Findings;
 use crate::status::reports;
 use crate::topics::is_upgraded;
 use crate::{Mirror, MirrorConfig, MirrorError, Target, access};
@@ -148,7 +149,15 @@ pub async fn failback(
     let survey = Box::pin(Survey::read(&back)).await?;
     let is_needed = options.keep_primary || survey.is_needed()?;
     let mut result = Failback::default();
-    let (acls, quotas) = Box::pin(access::were_copied(&back)).await?;
+    let copied = Box::pin(access::were_copied(&back)).await;
+    if copied.as_ref().is_err_and(|error| !error.is_retriable()) {
+        let mut findings = Findings::new(&forward.config);
+        Box::pin(readiness::check_reports("standby", &forward, &mut findings)).await;
+        if !findings.problems.is_empty() {
+            return Ok(Failback { obstacles: lines(&findings.problems), ..result });
+        }
+    }
+    let (acls, quotas) = copied?;
     for (key, is_missing) in [
         ("sync.acls", acls && !mirror.config.sync_acls),
         ("sync.quotas", quotas && !mirror.config.sync_quotas),

@@ -22,7 +22,7 @@ use crate::{Mirror, MirrorError, access};
 
 /// How many topics change between two checks of the lease.
 const BATCH: usize = 32;
-/// How long a failed step looks for a failover, at a primary that may be lost.
+/// How long a step looks for a failover, at a primary that may be lost.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Execution<'a> {
@@ -61,9 +61,8 @@ impl Execution<'_> {
             let running = Box::pin(back.run()).await?;
             if !is_late {
                 let waited = Box::pin(self.wait_for_applications(&running)).await;
-                if !waited.as_ref().is_ok_and(Vec::is_empty) {
-                    Box::pin(self.check_overtaken(&open)).await?;
-                }
+                // The wait also ends without an obstacle if a failover has left no copy to compare.
+                Box::pin(self.check_overtaken(&open)).await?;
                 result.obstacles = waited?;
             }
             if result.obstacles.is_empty() {
@@ -76,7 +75,7 @@ impl Execution<'_> {
         Ok(())
     }
 
-    /// Explains a failed step, if a failover has promoted a topic that this run has fenced.
+    /// Fails if a failover has promoted a topic that this run has fenced.
     async fn check_overtaken(&self, fenced: &[&Both]) -> Result<(), MirrorError> {
         let read = Box::pin(self.back.target.topics(&self.back.config));
         let Ok(Ok(copies)) = timeout(&**self.back.clock(), DIAGNOSIS_TIMEOUT, read).await else {

@@ -51,13 +51,7 @@ pub(super) async fn check_cluster(
             findings.block(&format!("replicas:{name}"), problem(None, cause, "start its node"));
         }
     }
-    if let Err(error) = reports(&mirror.target).await {
-        let cause = format!("the {role}'s topic {} cannot be read: {error}", mirror::REPORT_TOPIC);
-        findings.require(
-            cause,
-            "grant the mirror all operations on it, and check that cluster's health",
-        );
-    }
+    check_reports(role, mirror, findings).await;
     if !is_readable(findings) {
         return Ok(());
     }
@@ -73,6 +67,17 @@ pub(super) async fn check_cluster(
         }
     }
     Ok(())
+}
+
+/// Checks that the mirror can read what it stores in its target.
+pub(super) async fn check_reports(role: &str, mirror: &Mirror, findings: &mut Findings) {
+    if let Err(error) = reports(&mirror.target).await {
+        let cause = format!("the {role}'s topic {} cannot be read: {error}", mirror::REPORT_TOPIC);
+        findings.require(
+            cause,
+            "grant the mirror all operations on it, and check that cluster's health",
+        );
+    }
 }
 
 /// Whether [`check_cluster`] has found nothing that would make further checks fail.
