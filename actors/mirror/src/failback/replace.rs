@@ -251,10 +251,9 @@ async fn survey_once(
     let (mut records, mut planned) = (Records::default(), None);
     // A copy cannot change the topic that it follows.
     let is_recreated = is_read_only(side) && !is_copy_of(side, source);
-    let has_forked = will_diverge
-        || is_recreated
-        || found.diverged().is_some()
-        || side.partition_count > source.partition_count;
+    let (count, new_count) = (side.partition_count, source.partition_count);
+    let has_forked =
+        will_diverge || is_recreated || found.diverged().is_some() || count > new_count;
     let ends = Vec::from_iter(found.forks.iter().map(|fork| fork.offset));
     if has_forked || is_outdated(topic, source, &found, &ends).boxed().await? {
         let plan = Plan::new(topic, source, &found).boxed().await?;
@@ -274,6 +273,13 @@ async fn survey_once(
         if let Some(saved) = plan.saved_as.as_ref().filter(|_| overlaps && side.is_compacted()) {
             records.notes.push(format!(
                 "'{saved}' may begin with records that the standby also had, and has since replaced or deleted"
+            ));
+        }
+        if count > new_count {
+            records.notes.push(format!(
+                "topic '{name}' has {count} partitions at the primary and {new_count} at the standby, so its \
+                 replacement has {new_count}; to keep {count}, run `odeon topic alter {name} --partitions {count}` at \
+                 the standby before the failback, or at the primary after it"
             ));
         }
         planned = Some(plan);

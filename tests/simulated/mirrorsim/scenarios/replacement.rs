@@ -280,6 +280,30 @@ fn a_partition_that_the_standby_lacks_is_saved_and_its_topic_is_replaced() {
         assert_eq!(values(primary, "orders").await, ["first"]);
         let saved = names(primary, "__saved.").await;
         assert_eq!(primary.topic(&saved[0]).fetch(1, 0).await, ["never copied"]);
+        assert!(result.notes.concat().contains("topic alter orders --partitions 2"), "{result:?}");
+        client(primary).await.admin().create_partitions("orders", 2).await.unwrap();
+        primary.topic("orders").produce(1, "new").await;
+        assert_eq!(primary.topic("orders").fetch(1, 0).await, ["new"]);
+    });
+}
+
+#[test]
+fn a_topic_keeps_an_empty_partition_without_a_replacement_once_the_standby_has_it_too() {
+    simulate(async |pair| {
+        drop(copy_first_order(&pair, &[]).await);
+        client(&pair.source).await.admin().create_partitions("orders", 2).await.unwrap();
+        pair.hand_over(HandOver::Failover).await;
+        let plan = Box::pin(fail_back(&pair, MirrorConfig::default())).await;
+        assert!(
+            !plan.is_done && plan.notes.concat().contains("topic alter orders --partitions 2"),
+            "{plan:?}"
+        );
+
+        client(&pair.target).await.admin().create_partitions("orders", 2).await.unwrap();
+        pair.target.topic("orders").produce(1, "at the standby").await;
+        let result = Box::pin(fail_back(&pair, MirrorConfig::default())).await;
+        assert!(result.is_done, "{result:?}");
+        assert_eq!(pair.source.topic("orders").fetch(1, 0).await, ["at the standby"]);
     });
 }
 
