@@ -26,12 +26,12 @@ mod transactions;
 mod zero_copy;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use odeon_kernel::clock::{SharedClock, SystemClock};
 use odeon_kernel::disk::SharedDisk;
-use odeon_kernel::sim::SimDisk;
+use odeon_kernel::sim::{DiskOp, SimDisk};
 use odeon_kernel::{RealDisk, Rng};
 use odeon_model::{TopicPartition, Uuid};
 use odeon_records::{BatchBuilder, PreparedBatch, split_batches};
@@ -47,6 +47,27 @@ struct Bed {
 }
 
 const TOPIC_ID: Uuid = Uuid([7; 16]);
+
+/// Returns copies of the disk from before each selected operation of `work`. No faults remain on the disk or on them.
+fn forks_during(
+    disk: &SimDisk,
+    is_selected: fn(DiskOp, &Path) -> bool,
+    work: impl FnOnce(),
+) -> Vec<SimDisk> {
+    let forks: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
+    let (source, kept) = (disk.clone(), forks.clone());
+    disk.set_hook(Arc::new(move |op, path| {
+        if is_selected(op, path) {
+            let fork = source.fork();
+            fork.clear_faults();
+            kept.lock().unwrap().push(fork);
+        }
+        Ok(())
+    }));
+    work();
+    disk.clear_faults();
+    std::mem::take(&mut *forks.lock().unwrap())
+}
 
 fn manager(dir: &Path) -> LogManager {
     manager_on(Arc::new(RealDisk), dir)

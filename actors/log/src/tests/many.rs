@@ -58,21 +58,14 @@ fn a_start_writes_the_epochs_of_all_logs_before_it_waits_for_any() {
 #[test]
 fn a_power_cut_at_any_moment_of_a_start_neither_tears_nor_loses_an_epoch() {
     let (mut bed, disk) = killed_in_a_new_epoch();
-    let moments: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
-    let (source, forks) = (disk.clone(), moments.clone());
-    disk.set_hook(Arc::new(move |op, _| {
-        if matches!(op, DiskOp::SyncData | DiskOp::SyncDir | DiskOp::Rename) {
-            forks.lock().unwrap().push(source.fork());
-        }
-        Ok(())
-    }));
-    bed.load();
-    disk.clear_faults();
-    let moments = std::mem::take(&mut *moments.lock().unwrap());
+    let is_change =
+        |op, _: &Path| matches!(op, DiskOp::SyncData | DiskOp::SyncDir | DiskOp::Rename);
+    let moments = forks_during(&disk, is_change, || {
+        bed.load();
+    });
     for (at, moment) in moments.iter().chain([&disk]).enumerate() {
         for seed in 0..8 {
             let cut = moment.fork();
-            cut.clear_faults();
             cut.power_cut(seed);
             for index in 0..LOGS {
                 let path = bed.dir.path().join(format!("t-{index}/{LEADER_EPOCHS}"));

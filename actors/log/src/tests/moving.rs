@@ -1,7 +1,6 @@
 //! Logs that move to another directory while they are used.
 
 use std::io;
-use std::sync::Mutex;
 
 use odeon_kernel::sim::DiskOp;
 
@@ -193,23 +192,14 @@ fn a_move_ends_with_its_log_and_when_it_goes_back() {
 #[test]
 fn power_loss_during_a_move_loses_nothing_and_the_move_resumes() {
     let (two, log, writer) = Two::filled();
-    let states: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
-    let (kept, disk) = (states.clone(), two.disk.clone());
-    two.disk.set_hook(Arc::new(move |op: DiskOp, _: &Path| {
-        if !matches!(op, DiskOp::Read | DiskOp::ReadDir) {
-            let fork = disk.fork();
-            fork.clear_faults();
-            kept.lock().unwrap().push(fork);
-        }
-        Ok(())
-    }));
-    two.begin();
-    two.finish();
-    two.manager.run_deletions();
-    two.disk.clear_faults();
+    let is_change = |op, _: &Path| !matches!(op, DiskOp::Read | DiskOp::ReadDir);
+    let states = forks_during(&two.disk, is_change, || {
+        two.begin();
+        two.finish();
+        two.manager.run_deletions();
+    });
     check(&log, RECORDS);
     drop((two, log, writer));
-    let states = std::mem::take(&mut *states.lock().unwrap());
     assert!(states.len() > 50, "{}", states.len());
     let mut resumed = 0;
     for (n, disk) in states.into_iter().enumerate() {

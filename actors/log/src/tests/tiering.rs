@@ -1,6 +1,5 @@
 //! Tiered logs: local retention, heads, and crashes at every disk operation.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use odeon_kernel::Disk;
@@ -77,23 +76,13 @@ fn reload(disk: &SimDisk) -> (Two, Log) {
 
 /// Kills the process or cuts the power at each change that `work` makes on the disk, and after the last one.
 fn crash_during(disk: &SimDisk, work: impl FnOnce(), verify: impl Fn(&Two, &Log)) {
-    let states: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
-    let (kept, watched) = (states.clone(), disk.clone());
-    disk.set_hook(Arc::new(move |op: DiskOp, _: &Path| {
-        if !matches!(op, DiskOp::Read | DiskOp::ReadDir) {
-            kept.lock().unwrap().push(watched.fork());
-        }
-        Ok(())
-    }));
-    work();
-    disk.clear_faults();
-    let mut states = std::mem::take(&mut *states.lock().unwrap());
+    let is_change = |op, _: &Path| !matches!(op, DiskOp::Read | DiskOp::ReadDir);
+    let mut states = forks_during(disk, is_change, work);
     assert!(states.len() > 10, "{}", states.len());
     states.push(disk.fork());
     let cuts =
         1 + std::env::var("ODEON_POWER_SEEDS").map_or(0, |text| text.parse::<u64>().unwrap() / 50);
     for (step, state) in (0..).zip(states) {
-        state.clear_faults();
         for cut in 0..=cuts {
             let disk = state.fork();
             if cut > 0 {

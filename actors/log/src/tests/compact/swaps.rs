@@ -1,16 +1,9 @@
 //! A process that is killed, or loses power, while segments are replaced.
 
-use std::sync::Mutex;
-
 use odeon_kernel::Disk;
 use odeon_kernel::sim::DiskOp;
 
 use super::*;
-
-fn quiet(disk: SimDisk) -> SimDisk {
-    disk.set_hook(Arc::new(|_, _| Ok(())));
-    disk
-}
 
 /// Returns copies of the disk from before each name change or sync of a compaction pass.
 fn moments() -> (Bed, Vec<SimDisk>, Vec<(i64, Pair)>) {
@@ -26,21 +19,15 @@ fn moments() -> (Bed, Vec<SimDisk>, Vec<(i64, Pair)>) {
     settle(&bed, &mut writer);
     let newest: Vec<_> = all_content(&log).into_iter().skip(109).collect();
     let sim = bed.sim.clone().unwrap();
-    let moments: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
-    let (disk, forks) = (sim.clone(), moments.clone());
-    sim.set_hook(Arc::new(move |op, _| {
-        let changes = [DiskOp::Rename, DiskOp::Remove, DiskOp::SyncDir, DiskOp::SyncData];
-        if changes.contains(&op) {
-            forks.lock().unwrap().push(disk.fork());
-        }
-        Ok(())
-    }));
-    clean(&bed, &log).unwrap();
-    writer.run_deletions(std::time::Duration::MAX).unwrap();
-    assert_eq!(all_content(&log), newest);
-    quiet(sim);
-    let moments = std::mem::take(&mut *moments.lock().unwrap());
-    (bed, moments.into_iter().map(quiet).collect(), newest)
+    let is_change = |op, _: &Path| {
+        matches!(op, DiskOp::Rename | DiskOp::Remove | DiskOp::SyncDir | DiskOp::SyncData)
+    };
+    let moments = forks_during(&sim, is_change, || {
+        clean(&bed, &log).unwrap();
+        writer.run_deletions(std::time::Duration::MAX).unwrap();
+        assert_eq!(all_content(&log), newest);
+    });
+    (bed, moments, newest)
 }
 
 fn check(bed: &mut Bed, newest: &[(i64, Pair)], when: &str) {
@@ -89,24 +76,19 @@ fn power_loss_during_compaction_or_recovery_loses_no_keys() {
             bed.sim = Some(disk.clone());
             if seed % 2 == 0 {
                 // Recovery is interrupted as well.
-                let starts: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
-                let (source, forks) = (disk.clone(), starts.clone());
-                disk.set_hook(Arc::new(move |op, path| {
-                    let name = path.to_string_lossy();
-                    if matches!(op, DiskOp::Rename | DiskOp::Remove) && name.contains("orders-3") {
-                        forks.lock().unwrap().push(source.fork());
-                    }
-                    Ok(())
-                }));
-                bed.load();
-                quiet(disk);
-                let starts = std::mem::take(&mut *starts.lock().unwrap());
+                let is_change = |op, path: &Path| {
+                    matches!(op, DiskOp::Rename | DiskOp::Remove)
+                        && path.to_string_lossy().contains("orders-3")
+                };
+                let starts = forks_during(&disk, is_change, || {
+                    bed.load();
+                });
                 let Some(cut) = starts.into_iter().nth(seed as usize / 2) else {
                     continue;
                 };
                 cut.power_cut(seed);
                 bed.manager = None;
-                bed.sim = Some(quiet(cut));
+                bed.sim = Some(cut);
             }
             check(&mut bed, &newest, &format!("moment {at}, seed {seed}"));
         }

@@ -1,7 +1,5 @@
 //! Logs whose records are newer than the last checkpoint.
 
-use std::sync::Mutex;
-
 use super::*;
 
 /// Creates `count` logs and a writer for the first.
@@ -16,19 +14,9 @@ fn with_empty_logs(count: i32) -> Node {
 
 /// Returns the states that power losses before each sync of `work` can leave.
 fn power_losses(disk: &SimDisk, work: impl FnOnce()) -> Vec<SimDisk> {
-    let moments: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
-    let (source, forks) = (disk.clone(), moments.clone());
-    disk.set_hook(Arc::new(move |op, _| {
-        if matches!(op, DiskOp::SyncData | DiskOp::SyncDir) {
-            forks.lock().unwrap().extend([source.fork(), source.fork()]);
-        }
-        Ok(())
-    }));
-    work();
-    disk.clear_faults();
-    let moments = std::mem::take(&mut *moments.lock().unwrap());
+    let forks = forks_during(disk, |op, _| matches!(op, DiskOp::SyncData | DiskOp::SyncDir), work);
+    let moments = Vec::from_iter(forks.into_iter().flat_map(|one| [one.fork(), one]));
     for (seed, moment) in (0..).zip(&moments) {
-        moment.clear_faults();
         moment.power_cut(seed);
     }
     moments
