@@ -157,7 +157,7 @@ def failback_rights(site: Site) -> None:
     odeon.run("quota set --user bob producer_byte_rate=1MiB")
     with obstacle(site, "grant the mirror AlterConfigs on that cluster", FAILBACK):
         primary.run("acl add mirror alter-configs cluster")
-    fail_back(site, primary, odeon)
+    fail_back(site, primary, odeon, "--wait 30s")
     assert "bob" in primary.run("quota list")
 
 

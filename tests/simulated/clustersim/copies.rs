@@ -263,6 +263,11 @@ fn a_local_transaction_that_began_before_a_take_over_still_commits() {
         assert_eq!(world.write(after(2), &[]).await, (OK, 2));
         producer.end(true).await.unwrap();
         world.until_all("the marker is written", |log| log.view().log_end() == 3).await;
+        // This waits until the marker is acknowledged.
+        producer.take_over(60_000).await.unwrap();
+        let routes = world.cluster.with_node(1, |node| node.handle().routing.all()).unwrap();
+        let route = routes.iter().find(|route| &*route.view.topic == TOPIC).unwrap();
+        assert_eq!(route.view.last_stable_offset(), 3);
     });
 }
 
