@@ -6,7 +6,7 @@ RUN cargo build --locked --profile dist --features parquet
 FROM debian:bookworm-slim
 LABEL org.opencontainers.image.title="Odeon" \
       org.opencontainers.image.description="A Kafka-compatible message broker" \
-      org.opencontainers.image.version="0.1.4" \
+      org.opencontainers.image.version="0.1.5" \
       org.opencontainers.image.licenses="Apache-2.0"
 # Existing volumes belong to this user's id, 999. A new volume gets the mode of its mount point, so every user that
 # `--user` selects can write to it.
