@@ -16,7 +16,6 @@ use super::partitions::{ElectionScope, PartitionChange};
 use super::{Decisions, Draft};
 use crate::controller::command::Now;
 use crate::controller::{LOG_REPORTS_FEATURE, LogReport};
-use crate::restrictions::without_store;
 
 /// The latest reports of each broker's current registration.
 pub(super) type LogReports = BTreeMap<NodeId, BrokerReports>;
@@ -189,9 +188,8 @@ impl Decisions {
         };
         let (copies, mut replicas): (Vec<NodeId>, Vec<NodeId>) =
             current.replicas.iter().copied().partition(|id| current.is_unfinished_copy(*id));
-        let last_choices = without_store(image, &topic.name, current);
-        let drained = self.drained(image);
-        replicas.sort_by_key(|id| (last_choices.contains(id), drained.contains(id)));
+        let change = self.change_of(image, topic, index, current);
+        replicas.sort_by_key(|id| change.rank(*id));
         if replicas.iter().all(|id| candidate(id).is_some() || !can_return(id)) {
             replicas.extend(copies);
         }

@@ -41,11 +41,11 @@ pub(super) struct PartitionChange<'a, F> {
     pub(super) election_scope: ElectionScope,
     /// Whether a broker may lead now.
     pub(super) may_lead: F,
-    /// The replicas of a tiered partition that cannot read its remote log. They are the last choice in the ISR.
+    /// The replicas of a tiered partition that cannot read its remote log.
     pub(super) without_store: Vec<NodeId>,
-    /// The drained brokers. They are elected only if no other replica is as good.
+    /// The drained brokers.
     pub(super) drained: Arc<BTreeSet<NodeId>>,
-    /// The replicas on slow or full disks. In the ISR, they come just before the drained ones.
+    /// The replicas on slow or full disks.
     pub(super) impaired: Vec<NodeId>,
     /// `min.insync.replicas`, or `None` if ELR is disabled.
     pub(super) elr_min_isr: Option<usize>,
@@ -192,6 +192,11 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         }
     }
 
+    /// Orders replicas whose logs are equally good. The lowest is the best leader.
+    pub(super) fn rank(&self, id: NodeId) -> (bool, bool, bool) {
+        (self.without_store.contains(&id), self.drained.contains(&id), self.impaired.contains(&id))
+    }
+
     /// The next leader, and whether it may lack committed records.
     fn elect(&self, elr: &[NodeId]) -> (NodeId, bool) {
         let current = self.current;
@@ -224,18 +229,12 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         let in_order = || self.assignment.ids();
         let online = in_order()
             .filter(|id| isr.contains(id) && (self.may_lead)(*id))
-            .min_by_key(|id| {
-                (
-                    self.without_store.contains(id),
-                    self.drained.contains(id),
-                    self.impaired.contains(id),
-                )
-            })
+            .min_by_key(|id| self.rank(*id))
             // A leader that leaves the ISR is the last choice.
             .or_else(|| {
                 in_order()
                     .filter(|id| valid(*id))
-                    .min_by_key(|id| (*id == current.leader, self.drained.contains(id)))
+                    .min_by_key(|id| (*id == current.leader, self.rank(*id)))
             });
         if let Some(leader) = online {
             return (leader, false);
@@ -255,7 +254,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         if self.election_scope == ElectionScope::Unclean
             && let Some(leader) = in_order()
                 .filter(|id| is_original(id) && is_able(id))
-                .min_by_key(|id| self.drained.contains(id))
+                .min_by_key(|id| self.rank(*id))
         {
             return (leader, true);
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::controller::due_for_election;
+use crate::controller::{LOG_REPORTS_FEATURE, LogReport, due_for_election};
 use crate::impaired_disks::probes::{DiskReports, Probe, Probes};
 use crate::impaired_disks::{ISOLATION_ENABLE, exist, is_isolated};
 
@@ -77,6 +77,51 @@ fn a_slow_leader_is_replaced_at_its_own_request_and_is_not_elected_again() {
     cluster.set(ConfigResource::default_broker(), ISOLATION_ENABLE, "false");
     review(cluster, 1, &[Well, Well, Slow]);
     assert_eq!(due_for_election(&cluster.image, &ConfigMap::new()).len(), 1);
+}
+
+fn set_fenced(cluster: &mut Cluster, ids: &[NodeId], want_fence: bool) {
+    for id in ids {
+        cluster.heartbeat(BrokerHeartbeat { want_fence, ..cluster.beat(*id) }).unwrap();
+    }
+}
+
+#[test]
+fn of_two_equal_logs_the_one_on_a_slow_disk_is_not_elected() {
+    for (disk, leader) in [(Well, 3), (Slow, 1)] {
+        let settings = ControllerSettings::new(Arc::default()).with_own_features();
+        let cluster = &mut Cluster::with_settings(settings);
+        for id in 1..=3 {
+            let mut broker = registration(id, id as u8);
+            let name = LOG_REPORTS_FEATURE.to_owned();
+            broker.features.push(FeatureRange { name, min: 0, max: 1 });
+            cluster.decide(|d, draft, now| d.register_broker(draft, broker, now)).unwrap();
+        }
+        set_fenced(cluster, &[1, 2, 3], false);
+        cluster.create_on("t", &[3, 1]);
+        cluster.set(ConfigResource::topic("t"), "min.insync.replicas", "2");
+        set_fenced(cluster, &[1, 3], true);
+        review(cluster, 1, &[Well, Well, disk]);
+        let topic_id = cluster.image.topic("t").unwrap().id;
+        for id in [3, 1] {
+            let (current, leader_epoch, _) = cluster.partition("t");
+            assert_eq!(current, NO_LEADER);
+            let report = LogReport { topic_id, leader_epoch, ..LogReport::default() };
+            cluster.decide(|d, draft, now| d.report_log(draft, id, report, now));
+        }
+        assert_eq!(cluster.partition("t").0, leader, "{disk:?}");
+    }
+}
+
+#[test]
+fn an_unclean_election_without_reports_avoids_a_slow_disk() {
+    for (disk, leader) in [(Well, 3), (Slow, 1)] {
+        let cluster = &mut Cluster::of(4);
+        cluster.create_on("t", &[4, 3, 1]);
+        set_fenced(cluster, &[1, 3, 4], true);
+        review(cluster, 1, &[Well, Well, disk]);
+        cluster.decide(|d, draft, _| d.elect_leaders(draft, Election::Unclean, None));
+        assert_eq!(cluster.partition("t").0, leader, "{disk:?}");
+    }
 }
 
 #[test]
