@@ -121,8 +121,15 @@ impl Decisions {
 
     fn isolate_followers(&self, draft: &mut Draft) {
         let image = draft.image.clone();
+        let is_marked = |node, id: &Uuid| impaired_disks::of_directory(&image, node, *id).is_some();
+        let mut marked = Vec::from_iter(image.brokers());
+        marked.retain(|broker| broker.log_dirs.iter().any(|id| is_marked(broker.id, id)));
         for topic in image.topics() {
             for (index, current) in &topic.partitions {
+                // This runs at every review, so most partitions must cost no lookup of a mark.
+                if !marked.iter().any(|broker| current.isr.contains(&broker.id)) {
+                    continue;
+                }
                 let Some(target_isr) = self.reduced_isr(&image, &topic.name, current) else {
                     continue;
                 };
