@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odeon_model::{NodeId, TopicPartition};
+use odeon_model::{NodeId, TopicPartition, is_disk_almost_full};
 
 use super::Placement;
 
@@ -59,9 +59,8 @@ impl Disk {
         (used * 100).checked_div(self.total_bytes.into()).unwrap_or(0) as u64
     }
 
-    /// Whether health reports the disk, and its broker prefers any other for a new replica.
     pub(crate) fn is_almost_full(&self) -> bool {
-        self.free_bytes < self.total_bytes / 20
+        is_disk_almost_full(self.free_bytes, self.total_bytes)
     }
 
     pub(crate) fn size_of(&self, partition: &TopicPartition) -> Option<u64> {

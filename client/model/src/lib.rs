@@ -18,7 +18,7 @@ mod topic_name;
 
 pub use balancer::{BalancerMove, BalancerStatus};
 pub use error_code::ErrorCode;
-pub use headroom::disk_headroom_bytes;
+pub use headroom::{disk_headroom_bytes, is_disk_almost_full};
 pub use ids::{
     BrokerEpoch, CONTROL_TOPIC_PREFIX, LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch,
     ProducerId, TopicId, TopicPartition, Uuid, is_internal, is_user_topic,

@@ -11,7 +11,7 @@ use odeon_kernel::disk::{SharedDisk, SpaceReserve};
 use odeon_kernel::locks::lock;
 use odeon_kernel::system::reserved_memory_limit;
 use odeon_kernel::{ByteBudget, Signal};
-use odeon_model::{TopicPartition, Uuid};
+use odeon_model::{TopicPartition, Uuid, is_disk_almost_full};
 
 use crate::error::{At, LogError, Result};
 use crate::file_io::checkpoints::Checkpoints;
@@ -29,8 +29,6 @@ const CONCURRENT_DIRECT_SYNCS: u64 = 64;
 const MEMORY_PER_SYNC: u64 = 64 << 20;
 /// The maximum number of threads that a stalled disk can block in writes.
 const CONCURRENT_WRITES: u64 = 4;
-/// A disk is almost full, as in the health report, if less than its size divided by this is free.
-const ALMOST_FULL_PART: u64 = 20;
 
 /// How long after a cluster's recovery its records and group offsets do not expire, in milliseconds.
 pub const RECOVERY_GRACE_MS: i64 = 24 * 60 * 60 * 1000;
@@ -39,6 +37,15 @@ pub const RECOVERY_GRACE_MS: i64 = 24 * 60 * 60 * 1000;
 fn direct_syncs(ulimit_bytes: Option<u64>) -> u64 {
     let affordable = ulimit_bytes.unwrap_or(u64::MAX) / MEMORY_PER_SYNC;
     affordable.clamp(1, CONCURRENT_DIRECT_SYNCS).next_multiple_of(CONCURRENT_SYNCS)
+}
+
+/// How full a disk is, from the best place for a new log to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fullness {
+    HasSpace,
+    AlmostFull,
+    /// It rejects writes, or soon will.
+    Full,
 }
 
 /// A class of disk work with its own concurrency limit. No lane waits for another.
@@ -335,14 +342,14 @@ impl DirState {
             || self.reserve.is_disk_full()
     }
 
-    /// Returns 0 if the disk has space for a new log, 1 if it is almost full, and 2 if it rejects writes or soon will.
-    /// Blocks.
-    pub(crate) fn fullness(&self) -> u8 {
+    /// Measures the disk's free space. Blocks.
+    pub(crate) fn fullness(&self) -> Fullness {
         let space = self.disk.space_bytes(&self.path);
-        let is_almost_full = matches!(space, Ok((free, total)) if free < total / ALMOST_FULL_PART);
+        let is_almost_full = matches!(space, Ok((free, total)) if is_disk_almost_full(free, total));
         match self.ran_out.load(Ordering::Relaxed) || disk_headroom::is_low(space) {
-            true => 2,
-            false => u8::from(is_almost_full),
+            true => Fullness::Full,
+            false if is_almost_full => Fullness::AlmostFull,
+            false => Fullness::HasSpace,
         }
     }
 
@@ -351,7 +358,7 @@ impl DirState {
         let recovered_ms = self.recovered_ms.load(Ordering::Relaxed);
         newest_ms <= recovered_ms
             && now_ms < recovered_ms.saturating_add(RECOVERY_GRACE_MS)
-            && self.fullness() < 2
+            && self.fullness() != Fullness::Full
     }
 
     fn note_if_full(&self, error: &LogError) {

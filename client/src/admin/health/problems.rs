@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 
-use odeon_model::{LossKind, NodeId, TopicPartition, is_user_topic};
+use odeon_model::{LossKind, NodeId, TopicPartition, is_disk_almost_full, is_user_topic};
 
 use super::{HealthProblem, ProblemKind, is_unauthorized};
 use crate::{LogDir, LogDirs, QuorumReplica, QuorumState, RegisteredBroker, Topic};
 
 /// A voter is behind if it has not fetched or has not caught up for this long.
 const VOTER_LAG_MS: i64 = 10_000;
-/// A disk with less free space is almost full.
-const MIN_FREE_PERCENT: u64 = 5;
 /// How many partitions or nodes a message names.
 const NAMED: usize = 5;
 
@@ -245,7 +243,7 @@ fn of_log_dir(node: NodeId, dir: &LogDir) -> Option<HealthProblem> {
         return Some(problem(ProblemKind::LogDirOffline, message, [node]));
     }
     let (free, total) = (dir.usable_bytes?, dir.total_bytes?);
-    (free < total / 100 * MIN_FREE_PERCENT).then(|| {
+    is_disk_almost_full(free, total).then(|| {
         let message = format!(
             "The disk of {path} on node {node} is almost full: {} MiB of {} MiB are free.",
             free >> 20,
