@@ -6,7 +6,6 @@
 //! A clean stop and a preferred election announce themselves. In a reassignment, the leader begins the hand-over, and
 //! its own ISR request causes the election.
 
-use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,14 +17,7 @@ pub(super) const HOLD_TIME: Duration = Duration::from_secs(15);
 
 /// The hand-over of one partition in one leader epoch. Clones share the state, so it outlives the leader's actor.
 #[derive(Debug, Clone, Default)]
-pub struct HandOver(Arc<Shared>);
-
-#[derive(Debug, Default)]
-struct Shared {
-    state: Mutex<State>,
-    /// Whether `state` has elections, so that writes need no lock. It changes only under the lock.
-    is_announced: AtomicBool,
-}
+pub struct HandOver(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -46,57 +38,48 @@ struct Removal {
 
 impl HandOver {
     pub(super) fn announce(&self, now: Duration) {
-        let mut state = lock(&self.0.state);
+        let mut state = lock(&self.0);
         state.elections = state.elections.saturating_add(1);
         state.until = state.until.max(now + HOLD_TIME);
-        self.publish(&state);
     }
 
     /// Withdraws one announcement. The others keep holding writes.
     pub(super) fn withdraw(&self) {
-        let mut state = lock(&self.0.state);
+        let mut state = lock(&self.0);
         state.elections = state.elections.saturating_sub(1);
-        self.publish(&state);
     }
 
     /// Forgets the announcements if they have expired. Otherwise returns their remaining time.
     pub(super) fn expire(&self, now: Duration) -> Option<Duration> {
-        let mut state = lock(&self.0.state);
+        let mut state = lock(&self.0);
         if state.until <= now {
             state.elections = 0;
-            self.publish(&state);
         }
         (state.elections > 0).then_some(state.until.saturating_sub(now))
     }
 
-    fn publish(&self, state: &State) {
-        self.0.is_announced.store(state.elections > 0, Ordering::Relaxed);
-        fence(Ordering::SeqCst);
-    }
-
+    /// The lock ensures that either a write sees the announcement, or the announcer sees the write's log end.
     pub(super) fn is_announced(&self) -> bool {
-        // With the fence in `publish`: either a write sees the announcement, or the announcer sees the write's log end.
-        fence(Ordering::SeqCst);
-        self.0.is_announced.load(Ordering::Relaxed)
+        lock(&self.0).elections > 0
     }
 
     /// Begins or continues the removal of replicas, and returns the offset that the others must sync.
     pub(super) fn begin_removal(&self, log_end: Offset, now: Duration) -> Offset {
-        lock(&self.0.state).removal.get_or_insert(Removal { offset: log_end, since: now }).offset
+        lock(&self.0).removal.get_or_insert(Removal { offset: log_end, since: now }).offset
     }
 
     pub(super) fn removal_offset(&self) -> Option<Offset> {
-        lock(&self.0.state).removal.map(|removal| removal.offset)
+        lock(&self.0).removal.map(|removal| removal.offset)
     }
 
     /// Ends the removal if `has_failed`, which gets the time of its start.
     pub(super) fn end_removal_if(&self, has_failed: impl FnOnce(Duration) -> bool) {
-        lock(&self.0.state).removal.take_if(|removal| has_failed(removal.since));
+        lock(&self.0).removal.take_if(|removal| has_failed(removal.since));
     }
 
     /// Continues after a restart of the actor, during which the log's end or the reassignment may have changed.
     pub(super) fn resume(&self, log_end: Offset) {
-        if let Some(removal) = &mut lock(&self.0.state).removal {
+        if let Some(removal) = &mut lock(&self.0).removal {
             removal.offset = log_end;
         }
     }
