@@ -194,10 +194,8 @@ impl Session {
 
 async fn prepare_stop(arguments: BrokerArguments, ready: watch::Sender<bool>) {
     let mut stopping = arguments.stopping.subscribe();
-    while !*stopping.borrow_and_update() {
-        if stopping.changed().await.is_err() {
-            return;
-        }
+    if stopping.wait_for(|is_stopping| *is_stopping).await.is_err() {
+        return;
     }
     transfer::prepare_stop(&arguments).await;
     ready.send_replace(true);
