@@ -7,7 +7,9 @@ use std::pin::Pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
+use std::time::Duration;
 
+use crate::clock::SharedClock;
 use crate::locks;
 use crate::sim::Pace;
 
@@ -170,6 +172,23 @@ impl Blocking {
                 Err(_) => std::future::pending().await,
             },
         }
+    }
+
+    /// Like [`Blocking::run`], and also returns how long the work took, without the wait for a thread.
+    pub async fn run_timed<T, W>(self, clock: &SharedClock, work: W) -> (T, Duration)
+    where
+        T: Send + 'static,
+        W: FnOnce() -> T + Send + 'static,
+    {
+        let (own, queued_at) = (clock.clone(), clock.monotonic());
+        let timed = move || (own.monotonic(), work(), own.monotonic());
+        let (started_at, value, ended_at) = self.run(timed).await;
+        let time = match self {
+            // The delays stand for the time that the work takes.
+            Self::Delayed(_) => clock.monotonic().saturating_sub(queued_at),
+            Self::Pool | Self::Inline => ended_at.saturating_sub(started_at),
+        };
+        (value, time)
     }
 }
 

@@ -18,7 +18,7 @@ use odeon_actors::node::NodeHandle;
 use odeon_kernel::clock::timeout;
 use odeon_kernel::disk::OpenMode;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::{Blocking, SharedDisk, TaskGuard, watch};
+use odeon_kernel::{SharedDisk, TaskGuard, watch};
 use odeon_log::DirState;
 use odeon_model::Uuid;
 
@@ -86,11 +86,12 @@ async fn monitor(
         let interval = meter.as_ref().map_or(Duration::MAX, Meter::interval);
         node.clock.sleep(interval.min(limit / PROBES_PER_TIMEOUT)).await;
         // A probe that fails has not hung. The logs handle full and failed disks when their own writes fail.
-        let mut probe = Box::pin(time_probe(&node, disk.clone(), dir.join(PROBE_FILE)));
+        let (disk, path) = (disk.clone(), dir.join(PROBE_FILE));
+        let mut probe = Box::pin(node.blocking.run_timed(&node.clock, move || probe(&disk, &path)));
         let mut is_late = false;
         let time = loop {
             match timeout(&*node.clock, limit, &mut probe).await {
-                Ok(time) => break time.ok().filter(|_| !is_late),
+                Ok((result, time)) => break (result.is_ok() && !is_late).then_some(time),
                 Err(_) if !is_in_use() => break None,
                 Err(_) => {}
             }
@@ -146,21 +147,6 @@ impl Meter {
             all.insert(report.directory, report);
         });
     }
-}
-
-/// Returns the time of a probe's I/O, without the wait for a thread.
-async fn time_probe(node: &NodeHandle, disk: SharedDisk, path: PathBuf) -> io::Result<Duration> {
-    let (clock, queued_at) = (node.clock.clone(), node.clock.monotonic());
-    let work = move || {
-        let started_at = clock.monotonic();
-        probe(&disk, &path).map(|()| clock.monotonic().saturating_sub(started_at))
-    };
-    let time = node.blocking.run(work).await?;
-    Ok(match node.blocking {
-        // A simulated disk takes its time before and after the work.
-        Blocking::Delayed(_) => node.clock.monotonic().saturating_sub(queued_at),
-        _ => time,
-    })
 }
 
 fn probe(disk: &SharedDisk, path: &Path) -> io::Result<()> {
