@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ractor::{ActorCell, ActorId, ActorRef, ActorStatus, RpcReplyPort};
+use ractor::{ActorCell, ActorId, ActorRef, ActorStatus, RpcReplyPort, SpawnErr};
 use tokio::task::JoinHandle;
 
 use super::activity::{ChildCounter, MessageCounter};
@@ -398,7 +398,11 @@ impl Shell {
             };
             match result {
                 Ok(Ok(child)) => Ok(child),
-                Ok(Err(error)) => Err(error.to_string()),
+                Ok(Err(error)) => Err(match error.downcast_ref::<SpawnErr>() {
+                    // The text of this variant calls every error a panic.
+                    Some(SpawnErr::StartupFailed(cause)) => cause.to_string(),
+                    _ => error.to_string(),
+                }),
                 Err(panic) => Err(panic),
             }
         })

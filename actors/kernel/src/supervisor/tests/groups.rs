@@ -182,3 +182,18 @@ async fn a_failed_first_start_fails_the_supervisor_and_undoes_the_earlier_ones()
     assert!(error.to_string().contains("'b' failed to start: no disk"), "{error}");
     assert!(stage.take_log().starts_with("+a -a"));
 }
+
+#[tokio::test]
+async fn a_failed_start_in_a_subtree_names_its_path_and_its_cause() {
+    let stage = Stage::new();
+    let inner = SupervisorHandle::new(stage.clock.clone());
+    let inner_options = SupervisorOptions::new("inner", stage.clock.clone());
+    let nested = Supervisor::child(&inner, inner_options, Restart::Permanent, || {
+        vec![ChildSpec::new("b", Restart::Permanent, |_| async {
+            Err::<ActorCell, _>(StartError::from("no disk"))
+        })]
+    });
+    let error = Supervisor::start_root(stage.options(), vec![nested]).await.unwrap_err();
+    let expected = "'inner' failed to start: 'b' failed to start: no disk";
+    assert!(error.to_string().contains(expected), "{error}");
+}
