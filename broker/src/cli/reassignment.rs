@@ -96,6 +96,10 @@ impl Move {
         self.to.iter().copied().filter(|id| !self.from.contains(id))
     }
 
+    fn adds_replica(&self) -> bool {
+        self.added().next().is_some()
+    }
+
     fn placement(&self) -> Placement {
         Placement {
             topic: self.partition.topic.to_string(),
@@ -246,7 +250,7 @@ impl Mover {
         let sizes = replica_sizes(&self.admin, &moves, self.node_timeout).await?;
         let mut progress = Progress::new(&moves, &sizes, self.clock.monotonic());
         // The first batch also has all moves that are in progress or copy nothing.
-        let is_extra = |one: &Move| one.is_started() || one.added().next().is_none();
+        let is_extra = |one: &Move| one.is_started() || !one.adds_replica();
         moves.sort_by_key(|one| !is_extra(one));
         let started = moves.iter().filter(|one| one.is_started()).count();
         let extra = moves.iter().filter(|one| is_extra(one)).count();
@@ -310,7 +314,7 @@ impl Mover {
     /// Changes the order of replicas, and waits until the cluster shows it where nothing is being copied.
     pub(super) async fn reorder(&self, mut moves: Vec<Move>) -> Result<(), Failure> {
         self.start(&moves, None).await?;
-        moves.retain(|one| !one.is_started() && one.added().next().is_none());
+        moves.retain(|one| !one.is_started() && !one.adds_replica());
         let mut progress = Progress::new(&moves, &Default::default(), self.clock.monotonic());
         self.wait(&moves, &mut progress).await.map(drop)
     }
@@ -326,7 +330,7 @@ impl Mover {
             pending = rest;
             let now = self.clock.monotonic();
             progress.finish(&done);
-            if done.iter().any(|one| one.added().next().is_some()) {
+            if done.iter().any(Move::adds_replica) {
                 last = done;
             }
             if progress.is_due(now) {

@@ -22,7 +22,7 @@ pub(in crate::cli) async fn replica_sizes(
     moves: &[Move],
     limit: Duration,
 ) -> Result<ReplicaSizes, Failure> {
-    let copied = moves.iter().filter(|one| one.added().next().is_some());
+    let copied = moves.iter().filter(|one| one.adds_replica());
     let partitions: Vec<_> = copied.map(|one| one.partition.clone()).collect();
     let mut sizes = ReplicaSizes::new();
     if partitions.is_empty() {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
-use odeon_client::{Admin, ConfigChange, ConfigDetails, ConfigResource, ConfigSource};
+use odeon_client::{Admin, ClientError, ConfigChange, ConfigDetails, ConfigResource, ConfigSource};
 use odeon_model::{ErrorCode, NodeId};
 
 use super::Move;
@@ -25,7 +25,7 @@ fn is_wildcard(config: &ConfigDetails) -> bool {
 
 /// The nodes of the moves that copy a replica.
 fn nodes_of(moves: &[Move]) -> BTreeSet<NodeId> {
-    let copying = moves.iter().filter(|one| one.added().next().is_some());
+    let copying = moves.iter().filter(|one| one.adds_replica());
     copying.flat_map(|one| one.from.iter().chain(&one.to)).copied().collect()
 }
 
@@ -39,7 +39,7 @@ pub(super) async fn apply(admin: &Admin, moves: &[Move], rate: u64) -> Result<()
 
 /// Prints a note if a topic's settings throttle one of these reassignments.
 pub(super) async fn note_earlier(admin: &Admin, moves: &[Move]) -> Result<(), Failure> {
-    let copying = || moves.iter().filter(|one| one.added().next().is_some());
+    let copying = || moves.iter().filter(|one| one.adds_replica());
     let topics = BTreeSet::from_iter(copying().map(|one| &*one.partition.topic));
     if topics.is_empty() {
         return Ok(());
@@ -72,19 +72,14 @@ pub(super) async fn advance(
     mut rate: u64,
 ) -> Result<u64, Failure> {
     let nodes = nodes_of(last);
-    let mut rates = BTreeSet::new();
+    let mut responses = Vec::new();
     for node in admin.brokers().await? {
-        if !node.fenced && nodes.contains(&node.broker.id) {
-            // A node that has just been emptied may be stopping, which must not end the plan.
-            match admin.describe_configs(&ConfigResource::Broker(node.broker.id)).await {
-                Ok(configs) => rates.extend(configs.iter().find_map(own_rate)),
-                Err(error) => output::note(&format!(
-                    "warning: cannot read the throttle rate of node {}: {error}",
-                    node.broker.id
-                )),
-            }
+        let id = node.broker.id;
+        if !node.fenced && nodes.contains(&id) {
+            responses.push((id, admin.describe_configs(&ConfigResource::Broker(id)).await));
         }
     }
+    let mut rates = own_rates(responses, &nodes_of(next))?;
     rates.remove(&rate);
     if let Some(changed) = rates.pop_first() {
         output::note(&format!(
@@ -95,6 +90,30 @@ pub(super) async fn advance(
     apply(admin, next, rate).await?;
     edit_lists(admin, finished, ConfigChange::Subtract).await?;
     Ok(rate)
+}
+
+/// Returns the rates that the nodes have. A node that has just been emptied may be stopping, so one may fail to
+/// respond, if another has responded and the `next` moves do not overwrite its rate.
+fn own_rates(
+    responses: Vec<(NodeId, Result<Vec<ConfigDetails>, ClientError>)>,
+    next: &BTreeSet<NodeId>,
+) -> Result<BTreeSet<u64>, Failure> {
+    let has_response = responses.iter().any(|(_, response)| response.is_ok());
+    let mut rates = BTreeSet::new();
+    for (node, response) in responses {
+        match response {
+            Ok(configs) => rates.extend(configs.iter().find_map(own_rate)),
+            Err(error) => {
+                let message = format!("cannot read the throttle rate of node {node}: {error}");
+                if !has_response || next.contains(&node) {
+                    return Err(Failure::new(message)
+                        .hint("Run this command again to start the remaining moves."));
+                }
+                output::note(&format!("warning: {message}"));
+            }
+        }
+    }
+    Ok(rates)
 }
 
 fn own_rate(config: &ConfigDetails) -> Option<u64> {
@@ -108,7 +127,7 @@ async fn edit_lists(
     edit: fn(String, String) -> ConfigChange,
 ) -> Result<(), Failure> {
     let mut lists: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
-    for one in moves.iter().filter(|one| one.added().next().is_some()) {
+    for one in moves.iter().filter(|one| one.adds_replica()) {
         let entry = |node: NodeId| format!("{}:{node}", one.partition.partition);
         let [leaders, followers] = lists.entry(&one.partition.topic).or_default();
         leaders.extend(one.from.iter().copied().map(entry));
@@ -193,4 +212,20 @@ async fn alter_nodes(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_rate_stops_a_plan_if_it_is_the_only_one_or_would_be_overwritten() {
+        let unread = || (1, Err(ClientError::Closed));
+        let both = || vec![unread(), (2, Ok(Vec::new()))];
+        assert!(own_rates(both(), &BTreeSet::from([2, 3])).is_ok());
+        for (responses, next) in [(both(), [1, 3]), (vec![unread()], [2, 3])] {
+            let failure = own_rates(responses, &BTreeSet::from(next)).unwrap_err();
+            assert!(failure.to_string().contains("throttle rate of node 1"), "{failure}");
+        }
+    }
 }
