@@ -100,7 +100,11 @@ impl Environment {
                 || find_broker_or_listener(&key).is_some()
                 || OPEN_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
             {
-                let value = unescaped(&variable, value)?;
+                let mut value = unescaped(&variable, value)?;
+                if matches!(key.as_str(), "listeners" | "advertised.listeners") {
+                    // Testcontainers for .NET ends the list with a comma.
+                    value.truncate(value.trim_end_matches(',').len());
+                }
                 if let Some(other) = environment.variable(&key)
                     && environment.settings.get(&key) != Some(&value)
                 {
