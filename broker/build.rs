@@ -1,4 +1,5 @@
-//! Sets `ODEON_BUILD`, which `odeon --version` prints after the version, and `ODEON_OPT_LEVEL`.
+//! Sets `ODEON_BUILD`, which `odeon --version` prints after the version, `ODEON_OPT_LEVEL`, and `ODEON_COMMIT` if the
+//! commit is known.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +9,13 @@ fn main() {
     // A debug build names no commit, because every commit would then recompile this crate and all tests.
     let build = match std::env::var("PROFILE").as_deref() {
         Ok("debug") => "debug build".to_owned(),
-        _ => format!("commit {}", commit().as_deref().unwrap_or("unknown")),
+        _ => match commit() {
+            Some(commit) => {
+                println!("cargo::rustc-env=ODEON_COMMIT={commit}");
+                format!("commit {commit:.7}")
+            }
+            None => "commit unknown".to_owned(),
+        },
     };
     println!("cargo::rustc-env=ODEON_BUILD={build}");
     let level = std::env::var("OPT_LEVEL").expect("Cargo sets OPT_LEVEL");
@@ -22,7 +29,7 @@ fn commit() -> Option<String> {
             println!("cargo::rerun-if-changed={path}");
         }
     }
-    rev_parse(&["--short=7", "HEAD"])
+    rev_parse(&["HEAD"])
 }
 
 /// Names the repository, so that a vendored copy of this crate does not report the commit of its user.

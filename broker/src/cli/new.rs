@@ -32,7 +32,7 @@ pub(super) struct NewArgs {
     /// The name of the project and of its directory, which must not exist.
     #[arg(value_parser = parse_name)]
     name: String,
-    /// Take Odeon's crates from this git repository.
+    /// Take Odeon's crates from this git repository, at the commit that `odeon --version` names.
     #[arg(long, value_name = "URL", conflicts_with = "path", value_parser = parse_url)]
     git: Option<String>,
     /// Take Odeon's crates from this clone [default: the clone that contains this binary].
@@ -94,7 +94,14 @@ fn parse_url(url: &str) -> Result<String, &'static str> {
 
 pub(super) fn run(args: &NewArgs) -> Result<(), Failure> {
     let name = &args.name;
-    create(args, Path::new(name))?;
+    let commit = option_env!("ODEON_COMMIT");
+    create(args, Path::new(name), commit)?;
+    if args.git.is_some() && commit.is_none() {
+        output::note(
+            "warning: this build does not know its commit, so the project uses the repository's default branch. To \
+             choose a commit, add rev = \"COMMIT\" after the URL in its Cargo.toml.",
+        );
+    }
     let text = format!(
         "Created the project {name}. In its directory, `cargo test` tests it, and `cargo run` connects it to the node \
          on localhost:9092."
@@ -102,14 +109,15 @@ pub(super) fn run(args: &NewArgs) -> Result<(), Failure> {
     output::result(args.json, &json!({"directory": name}), &text)
 }
 
-fn create(args: &NewArgs, project: &Path) -> Result<(), Failure> {
+fn create(args: &NewArgs, project: &Path, commit: Option<&str>) -> Result<(), Failure> {
     let Template { main, library, directory, dependencies } = match args.kind {
         Kind::Connector => CONNECTOR,
         Kind::Actor => ACTOR,
     };
-    let origin = match &args.git {
-        Some(url) => format!("git = {}", quoted(url)),
-        None => format!("path = {}", quoted(&find_crate(args.path.as_deref(), directory)?)),
+    let origin = match (&args.git, commit) {
+        (Some(url), Some(commit)) => format!("git = {}, rev = {}", quoted(url), quoted(commit)),
+        (Some(url), None) => format!("git = {}", quoted(url)),
+        (None, _) => format!("path = {}", quoted(&find_crate(args.path.as_deref(), directory)?)),
     };
     let (name, rust) = (&args.name, env!("CARGO_PKG_RUST_VERSION"));
     let manifest = format!(
@@ -184,15 +192,18 @@ mod tests {
         let path = Some(home.path().to_owned());
         let mut args =
             NewArgs { kind: Kind::Actor, name: "a".into(), git: None, path, json: false };
-        assert_eq!(create(&args, &a).unwrap_err().code(), 2);
+        assert_eq!(create(&args, &a, None).unwrap_err().code(), 2);
         args.path = Some(concat!(env!("CARGO_MANIFEST_DIR"), "/..").into());
-        create(&args, &a).unwrap();
+        create(&args, &a, Some("abc")).unwrap();
 
         (args.kind, args.git) = (Kind::Connector, Some("file:///a\"\n".into()));
-        assert!(create(&args, &a).is_err());
-        create(&args, &b).unwrap();
+        assert!(create(&args, &a, None).is_err());
+        create(&args, &b, None).unwrap();
         assert!(read(&a, "Cargo.toml").contains("/actors/streams\" }"));
         assert!(read(&b, "Cargo.toml").contains(r#"odeon-connect = { git = "file:///a\"\n" }"#));
+        let pinned = home.path().join("pinned");
+        create(&args, &pinned, Some("abc")).unwrap();
+        assert!(read(&pinned, "Cargo.toml").contains(r#"\n", rev = "abc" }"#));
         assert!([a, b].iter().all(|project| read(project, "src/main.rs").contains("mod tests")));
     }
 
