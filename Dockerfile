@@ -1,6 +1,7 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
+RUN cargo xtask package --notices >third-party-notices
 RUN cargo build --locked --profile dist --features parquet
 
 FROM debian:bookworm-slim
@@ -16,6 +17,7 @@ RUN useradd --system --user-group --create-home --home-dir /var/lib/odeon odeon 
  && install -d -m 1777 /opt/kafka
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /source/target/dist/odeon /source/broker/packaging/image/odeon-* /usr/local/bin/
+COPY --from=build /source/LICENSE /source/third-party-notices /usr/share/doc/odeon/
 COPY --from=build /source/broker/packaging/image/script-names /usr/local/share/odeon/
 COPY --from=build /source/broker/packaging/image/confluent/ /etc/confluent/docker/
 # Kafka's tools, and the scripts that start the broker, at their paths in Kafka's images. Testcontainers edits

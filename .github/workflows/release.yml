@@ -57,6 +57,7 @@ jobs:
         with:
           persist-credentials: false
       - run: docker build --tag odeon .
+      - run: docker run --rm --entrypoint grep odeon -q '^tokio ' /usr/share/doc/odeon/third-party-notices
       - name: Produce and consume a record
         timeout-minutes: 5
         run: |

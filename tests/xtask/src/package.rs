@@ -1,6 +1,7 @@
 //! `cargo xtask package`: a tarball and a Debian package, from the binary and the files in `broker/packaging`.
 
 use std::fs::{self, File, Permissions};
+use std::io::Write;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,6 +10,7 @@ use crate::compat::{self, broker::fresh};
 use crate::sh::{self, Result};
 
 mod crates;
+mod notices;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -27,11 +29,18 @@ pub(crate) struct Arguments {
     /// Package the crates instead, and check that a service outside the checkout compiles against them
     #[arg(long)]
     crates: bool,
+    /// Only print the licence notices of the binary's dependencies
+    #[arg(long, conflicts_with = "crates")]
+    notices: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if arguments.crates {
         return crates::check();
+    }
+    let notices = notices::generate()?;
+    if arguments.notices {
+        return Ok(std::io::stdout().write_all(notices.as_bytes())?);
     }
     let binary = compat::odeon("dist")?;
     // An emulator may run a foreign binary, but the packages get this machine's architecture and libraries.
@@ -48,8 +57,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return Err(format!("{} is {version}, not odeon {VERSION}", binary.display()).into());
     }
     let output = fresh(&std::path::absolute(sh::target().join("packages"))?)?;
-    println!("{}", tarball(&binary, &output)?.display());
-    println!("{}", debian_package(&binary, &output)?.display());
+    println!("{}", tarball(&binary, &notices, &output)?.display());
+    println!("{}", debian_package(&binary, &notices, &output)?.display());
     Ok(())
 }
 
@@ -63,11 +72,11 @@ fn elf_machine(binary: &Path) -> Result<[u8; 2]> {
     Ok(machine)
 }
 
-fn tarball(binary: &Path, output: &Path) -> Result<PathBuf> {
+fn tarball(binary: &Path, notices: &str, output: &Path) -> Result<PathBuf> {
     let (architecture, system) = (std::env::consts::ARCH, std::env::consts::OS);
     let name = format!("odeon-{VERSION}-{architecture}-{system}");
     let root = output.join(&name);
-    stage(binary, &root, &root)?;
+    stage(binary, notices, &root, &root)?;
     let file = output.join(format!("{name}.tar.gz"));
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-czf"]);
@@ -76,7 +85,7 @@ fn tarball(binary: &Path, output: &Path) -> Result<PathBuf> {
     Ok(file)
 }
 
-fn debian_package(binary: &Path, output: &Path) -> Result<PathBuf> {
+fn debian_package(binary: &Path, notices: &str, output: &Path) -> Result<PathBuf> {
     // dpkg-shlibdeps works only in a directory that has debian/control.
     let debian = output.join("debian");
     write(&debian.join("control"), b"", 0o644)?;
@@ -86,7 +95,7 @@ fn debian_package(binary: &Path, output: &Path) -> Result<PathBuf> {
     let architecture = text(Command::new("dpkg").arg("--print-architecture"))?;
 
     let root = debian.join("odeon");
-    stage(binary, &root, &root.join("usr"))?;
+    stage(binary, notices, &root, &root.join("usr"))?;
     let size = text(Command::new("du").arg("-sk").arg(&root))?;
     let control = fs::read_to_string(packaging("debian/control"))?
         .replace("@VERSION@", VERSION)
@@ -109,8 +118,9 @@ fn debian_package(binary: &Path, output: &Path) -> Result<PathBuf> {
 }
 
 /// Writes the files that both packages hold: the configuration below `root`, the others below `prefix`.
-fn stage(binary: &Path, root: &Path, prefix: &Path) -> Result<()> {
+fn stage(binary: &Path, notices: &str, root: &Path, prefix: &Path) -> Result<()> {
     write(&prefix.join("bin/odeon"), &fs::read(binary)?, 0o755)?;
+    write(&prefix.join("share/doc/odeon/third-party-notices"), notices.as_bytes(), 0o644)?;
     for (from, to) in [
         (packaging("server.properties"), root.join("etc/odeon/server.properties")),
         (packaging("odeon.service"), prefix.join("lib/systemd/system/odeon.service")),
