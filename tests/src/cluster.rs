@@ -22,7 +22,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon::{MeshSource, Node, NodeOptions};
 use odeon_actors::tiering::{MemoryStore, SharedStore};
 use odeon_kernel::sim::{DiskSpeed, Pace, SimClock, SimDisk};
 use odeon_kernel::{Blocking, Rng, Seams, SharedClock, SharedDisk, SystemClock, TaskGuard, spawn};
@@ -30,6 +29,7 @@ use odeon_mesh::{Cut, LinkFault, LocalNetwork, LocalOptions};
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 use odeon_model::config::BrokerConfig;
+use odeon_node::{MeshSource, Node, NodeOptions};
 use tokio::io::DuplexStream;
 
 mod bank;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon::{Node, NodeOptions};
 use odeon_actors::coordinators::coordinator_for;
 use odeon_actors::node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use odeon_gateway::{AllowAll, Authorizer};
 use odeon_model::config::BrokerConfig;
 use odeon_model::{ErrorCode, Uuid};
+use odeon_node::{Node, NodeOptions};
 use odeon_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use odeon_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use odeon_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

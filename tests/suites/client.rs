@@ -7,7 +7,6 @@
 use std::process::Command;
 use std::time::Duration;
 
-use odeon::Node;
 use odeon_client::partitioner::{Partitioner, partition_for_key};
 use odeon_client::{
     Client, ConsumedRecord, Consumer, ConsumerConfig, GroupProtocol, Isolation, NewTopic,
@@ -15,6 +14,7 @@ use odeon_client::{
 };
 use odeon_kernel::Rng;
 use odeon_model::{ErrorCode, TopicPartition};
+use odeon_node::Node;
 use odeon_tests::{RawConnection, UnreliableProxy};
 
 mod administration;

@@ -6,11 +6,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use odeon::{Node, NodeBuilder};
 use odeon_client::{
     Client, ConsumedRecord, ConsumerConfig, Isolation, Record, Start, TopicPartition,
 };
 use odeon_connect::{Plugin, Request, Response, Worker};
+use odeon_node::{Node, NodeBuilder};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon::Node;
 use odeon_client::{
     Batch, Client, ConsumerConfig, Delivered, DeliveryConfig, GroupConfig, GroupProtocol, NewTopic,
     OffsetReset, OffsetSpec, Produce, ProducerActor, ProducerConfig, Record, Start, Subscription,
 };
 use odeon_model::TopicPartition;
+use odeon_node::Node;
 use ractor::{Actor, ActorProcessingErr, ActorRef, call};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};

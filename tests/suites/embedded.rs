@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use odeon::Node;
 use odeon_client::{
     Client, ClientError, ConsumerConfig, GroupConfig, NewTopic, OffsetReset, ProducerConfig, Record,
 };
@@ -17,6 +16,7 @@ use odeon_gateway::authorizer::Requester;
 use odeon_gateway::{Authorizer, Operation, Resource};
 use odeon_launcher::{Process, READY_LIMIT};
 use odeon_model::ErrorCode;
+use odeon_node::Node;
 use odeon_protocol::ApiKey;
 use odeon_tests::process::binary;
 
@@ -292,7 +292,7 @@ fn an_ephemeral_node_prints_its_address_and_exits_with_its_parent() {
 
 /// Uses every item of an internal crate that `docs/upgrading.md` supports.
 #[allow(dead_code, reason = "compiling it is the test")]
-async fn supported_internal_items<A>(mut options: odeon::NodeOptions, actor: fn() -> (A, ()))
+async fn supported_internal_items<A>(mut options: odeon_node::NodeOptions, actor: fn() -> (A, ()))
 where
     A: ractor::Actor<Arguments = ()>,
 {
@@ -313,7 +313,7 @@ where
         }
     }
     let clock: SharedClock = Arc::new(Own(SystemClock::new()));
-    options.mesh = odeon::MeshSource::Local(odeon_mesh::LocalNetwork::new(clock.clone()));
+    options.mesh = odeon_node::MeshSource::Local(odeon_mesh::LocalNetwork::new(clock.clone()));
     let entropy = Rng::from_entropy();
     let seams = Seams {
         disk: Seams::real().disk,
@@ -323,11 +323,12 @@ where
         system: Some(tokio::runtime::Handle::current()),
     };
     let node = Box::pin(Node::start_on(seams, options)).await.unwrap();
-    let _: &Arc<dyn odeon::Authorizer> = &node.gateway().authorizer;
+    let _: &Arc<dyn odeon_node::Authorizer> = &node.gateway().authorizer;
     let parts: &odeon_actors::node::NodeParts = [node.handle(), &node.gateway().node][0];
     let _: (i32, &Arc<str>) = (parts.node_id, &parts.cluster_id);
     let _: (odeon_model::Uuid, &SharedClock) = (parts.incarnation_id, &parts.clock);
-    let _: (&Arc<odeon::BrokerConfig>, &Arc<odeon::ConfigMap>) = (&parts.config, &parts.properties);
+    let _: (&Arc<odeon_node::BrokerConfig>, &Arc<odeon_node::ConfigMap>) =
+        (&parts.config, &parts.properties);
     let _ = (&parts.blocking, &parts.image, &parts.routing, &parts.logs);
     let _ = (&parts.controller, &parts.groups, &parts.transactions);
     let _ = (&parts.quorum, &parts.mesh, &parts.producer_ids);

@@ -6,9 +6,9 @@
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use odeon::{ActorContext, ActorSpec, AskError, Node};
 use odeon_client::{ClientError, Record, TransactionalProducer};
 use odeon_kernel::supervisor::{ActorSnapshot, ChildState};
+use odeon_node::{ActorContext, ActorSpec, AskError, Node};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 use serde::{Deserialize, Serialize};
 

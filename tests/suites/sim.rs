@@ -18,9 +18,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use odeon::{Node, NodeOptions};
 use odeon_kernel::sim::{self, IgnoredSync, Pace, PathFilter, SimClock, SimDisk};
 use odeon_kernel::{Blocking, Clock, Rng, Seams, spawn};
+use odeon_node::{Node, NodeOptions};
 use odeon_tests::{node::simulated_options, panics};
 
 mod ask;

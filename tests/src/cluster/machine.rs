@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use odeon::Node;
 use odeon_kernel::disk::{DirEntry, DirLock};
 use odeon_kernel::locks;
 use odeon_kernel::sim::SimDisk;
 use odeon_kernel::{Clock, Disk, DiskFile, OpenMode, SharedClock, SharedDisk, TaskGuard, watch};
 use odeon_model::NodeId;
+use odeon_node::Node;
 
 use super::history::History;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use odeon::{Authorizer, Operation, Requester, Resource};
 use odeon_model::ErrorCode;
+use odeon_node::{Authorizer, Operation, Requester, Resource};
 use odeon_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use odeon_protocol::messages::fetch_response::PartitionData;
 use odeon_protocol::messages::{DeleteTopicsRequest, FetchRequest};

@@ -10,7 +10,7 @@ use odeon_tests::{ClusterBuilder, TestCluster};
 use crate::durability::simulate;
 
 async fn scrape(cluster: &TestCluster, id: NodeId) -> String {
-    cluster.with_node(id, odeon::Node::metrics).unwrap().await
+    cluster.with_node(id, odeon_node::Node::metrics).unwrap().await
 }
 
 /// The values of a series on the running nodes that have it.

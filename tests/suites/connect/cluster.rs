@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use odeon::{MeshSource, NodeOptions};
 use odeon_mesh::LocalNetwork;
+use odeon_node::{MeshSource, NodeOptions};
 
 use super::*;
 
@@ -16,9 +16,10 @@ fn workers(details: &Value) -> BTreeSet<&str> {
 /// Three nodes that never time each other out. Only those in `with_counter` have the plugin.
 async fn start(with_counter: &[usize]) -> (LocalNetwork, Vec<Node>) {
     let network = LocalNetwork::new(std::sync::Arc::new(odeon_kernel::SystemClock::new()));
-    let addresses = [1, 3, 5].map(|port| odeon::HostPort { host: "127.0.0.1".to_owned(), port });
+    let addresses =
+        [1, 3, 5].map(|port| odeon_node::HostPort { host: "127.0.0.1".to_owned(), port });
     let start = |id| {
-        let mut properties = odeon::cluster_properties(&addresses, id, "memory").unwrap();
+        let mut properties = odeon_node::cluster_properties(&addresses, id, "memory").unwrap();
         let settings = [
             ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
             ("offsets.topic.num.partitions", "1"),
@@ -29,7 +30,7 @@ async fn start(with_counter: &[usize]) -> (LocalNetwork, Vec<Node>) {
         let options = NodeOptions {
             mesh: MeshSource::Local(network.clone()),
             memory_bytes: Some(1 << 30),
-            ..NodeOptions::new(odeon::BrokerConfig::from_properties(&properties).unwrap().0)
+            ..NodeOptions::new(odeon_node::BrokerConfig::from_properties(&properties).unwrap().0)
         };
         let plugins = with_counter.contains(&id).then(counter);
         tokio::spawn(Box::pin(Node::start_with_plugins(options, plugins.into_iter().collect())))

@@ -119,7 +119,7 @@ async fn a_config_that_is_unsafe_to_ignore_is_rejected_at_run_time() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_values_in_force_are_described() {
-    let node = odeon::Node::builder()
+    let node = odeon_node::Node::builder()
         .set("controller.quorum.election.timeout.ms", "20")
         .set("socket.send.buffer.bytes", "65536");
     let nodes = node.start_cluster(2).await.unwrap();

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon::Node;
 use odeon_model::{ErrorCode, Uuid};
+use odeon_node::Node;
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use odeon_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

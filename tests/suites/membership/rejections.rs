@@ -1,6 +1,6 @@
 //! Nodes that can never become ready.
 
-use odeon::{Node, NodeError};
+use odeon_node::{Node, NodeError};
 
 use super::*;
 

@@ -145,7 +145,7 @@ async fn callers_of_a_busy_actor_are_served_in_turn_and_delay_no_other_actor() {
     let builder = builder.actor(idle("echo").accepts(echo::<u32>));
     let node = builder.start().await.unwrap();
     let mut callers = tokio::task::JoinSet::new();
-    let mut call = |actor: odeon::NamedRef<u32, ()>, number| {
+    let mut call = |actor: odeon_node::NamedRef<u32, ()>, number| {
         let asking = async move { actor.ask(&number, TIMEOUT).await };
         let mut asking = Box::pin(tokio::task::unconstrained(asking));
         assert!(futures_util::FutureExt::now_or_never(&mut asking).is_none());

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use odeon::{Authorizer, Node, Operation, Requester, Resource, ResourceKind};
 use odeon_client::AclOperation::{All, Delete, Describe, Read, Write};
 use odeon_client::AclResourceType::{Cluster, Group, Topic, TransactionalId};
 use odeon_client::{Acl, AclFilter, AclOperation, AclResourceType, Admin, Client, NewTopic};
 use odeon_model::ErrorCode::{self, ClusterAuthorizationFailed, TopicAuthorizationFailed};
+use odeon_node::{Authorizer, Node, Operation, Requester, Resource, ResourceKind};
 use odeon_protocol::messages as m;
 use odeon_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use odeon_tests::node::{metadata_request, produce};

@@ -1,6 +1,6 @@
 //! The console's JSON API, over HTTP against whole nodes.
 
-use odeon::{Node, NodeBuilder};
+use odeon_node::{Node, NodeBuilder};
 use serde_json::{Value, json};
 
 use super::http::{Http, when_healthy};

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
-use odeon::{Node, NodeBuilder, NodeOptions};
 use odeon_client::Acl;
 use odeon_client::AclOperation::{Alter, Describe};
 use odeon_client::AclResourceType::Cluster;
 use odeon_model::config::HostPort;
+use odeon_node::{Node, NodeBuilder, NodeOptions};
 use odeon_tls::rustls::{ClientConnection, StreamOwned};
 use odeon_tls::{TlsContext, TlsSettings, Usage};
 use serde_json::{Value, json};
@@ -183,14 +183,14 @@ async fn console(builder: NodeBuilder) -> (Node, Http) {
 /// A node whose console listens on every address.
 pub async fn exposed(settings: Vec<(&'static str, String)>) -> (Node, Http) {
     let listen = HostPort { host: "127.0.0.1".to_owned(), port: 0 };
-    let mut properties = odeon::default_properties(&listen, "data");
+    let mut properties = odeon_node::default_properties(&listen, "data");
     properties.remove("advertised.listeners");
     properties.insert("odeon.developer.kill.actors".to_owned(), "true".to_owned());
     properties.extend(settings.into_iter().map(|(key, value)| (key.to_owned(), value)));
     let options = NodeOptions {
         console: Some(("0.0.0.0".to_owned(), 0)),
         memory_bytes: Some(1 << 30),
-        ..NodeOptions::new(odeon::resolve_config(&properties).unwrap().0)
+        ..NodeOptions::new(odeon_node::resolve_config(&properties).unwrap().0)
     };
     let node = Node::start(options).await.unwrap();
     when_healthy(node).await

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use odeon::{Authorizer, Operation, Permission, Requester, Resource};
 use odeon_model::ErrorCode;
+use odeon_node::{Authorizer, Operation, Permission, Requester, Resource};
 use odeon_protocol::messages as m;
 use odeon_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,

@@ -71,7 +71,7 @@ async fn a_remote_port_needs_tls_a_login_and_the_topics_acl() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_open_port_rejects_web_pages_and_survives_a_restart_of_its_actors() {
-    let node = odeon::Node::builder().registry_rest(0).start().await.unwrap();
+    let node = odeon_node::Node::builder().registry_rest(0).start().await.unwrap();
     let http = Http::to(node.registry_rest().unwrap());
     for (client, media, status) in [
         (http.host("other.example"), "application/json", 403),

@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon::Node;
 use odeon_client::{Client, ClientConfig, Record, Sasl, parse_addresses};
 use odeon_gateway::apis::APIS;
 use odeon_gateway::login::{LoginConfig, LoginError, Logins};
 use odeon_kernel::{Clock, SystemClock};
 use odeon_model::ErrorCode;
+use odeon_node::Node;
 use odeon_protocol::{ApiKey, messages as m};
 use odeon_sasl::scram::ScramHash::Sha512;
 use odeon_tests::RawConnection;
@@ -209,7 +209,7 @@ async fn a_password_from_outside_sasl_is_checked_against_plain_and_scram_users()
     node.stop().await;
 }
 
-fn embedded(mechanism: &str) -> odeon::NodeBuilder {
+fn embedded(mechanism: &str) -> odeon_node::NodeBuilder {
     Node::builder()
         .set("listeners", "SASL_PLAINTEXT://127.0.0.1:0")
         .set("inter.broker.listener.name", "SASL_PLAINTEXT")

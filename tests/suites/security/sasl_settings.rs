@@ -1,7 +1,7 @@
 //! JAAS files, and SASL settings that stop the start or cannot be changed at run time.
 
-use odeon::Node;
 use odeon_model::ErrorCode;
+use odeon_node::Node;
 use odeon_protocol::messages as m;
 use odeon_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

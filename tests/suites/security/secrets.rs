@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use odeon::Node;
+use odeon_node::Node;
 use odeon_protocol::messages as m;
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use odeon_protocol::messages::incremental_alter_configs_request::{
@@ -231,7 +231,8 @@ async fn debug_output_and_provider_errors_hide_secrets() {
     user.salted_password = MARK.into();
     let record =
         odeon_schema::metadata::ConfigRecord { value: Some(MARK.to_owned()), ..Default::default() };
-    let config = odeon::NodeOptions::new(odeon::BrokerConfig::clone(&node.handle().config));
+    let config =
+        odeon_node::NodeOptions::new(odeon_node::BrokerConfig::clone(&node.handle().config));
     assert_unmarked("Debug", &format!("{shown} {node:?} {config:?} {login:?} {user:?} {record:?}"));
     node.stop().await;
 

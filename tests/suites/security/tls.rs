@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
-use odeon::Node;
 use odeon_client::{Client, ClientError, Sasl, TlsConfig};
 use odeon_gateway::authorizer::Requester;
 use odeon_gateway::{Authorizer, Operation, Resource};
 use odeon_model::ErrorCode;
+use odeon_node::Node;
 use odeon_protocol::messages::IncrementalAlterConfigsRequest;
 use odeon_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

@@ -37,7 +37,7 @@ fn client(pki: &Pki, bootstrap: &str) -> String {
     )
 }
 
-async fn secured_node(pki: &Pki) -> odeon::Node {
+async fn secured_node(pki: &Pki) -> odeon_node::Node {
     let store = pki.write("node.pem", &pki.key_store("node", Usage::Server));
     let node = builder("SASL_SSL").set("ssl.keystore.location", store);
     node.start().await.unwrap()

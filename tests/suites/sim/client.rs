@@ -1,8 +1,8 @@
 //! A client that sends real frames over an in-memory stream, and records each in the history.
 
 use bytes::{Bytes, BytesMut};
-use odeon::Node;
 use odeon_kernel::spawn;
+use odeon_node::Node;
 use odeon_protocol::{Request, decode_response};
 use odeon_tests::frame_of;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};

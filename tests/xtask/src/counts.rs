@@ -38,7 +38,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     sh::need("valgrind")?;
     let kept = read(&file())?;
     let program =
-        cargo::build("--profile sim --package odeon-tests --test simulated", "simulated")?;
+        cargo::build("--profile sim --package odeon-simulated --test simulated", "simulated")?;
     let mut counted = BTreeMap::new();
     let (mut dearer, mut cheaper) = (Vec::new(), Vec::new());
     println!("| path | instructions per request | stored | change |\n|---|---|---|---|");

@@ -1,10 +1,10 @@
 //! Secured nodes with users, ACLs and topics for connectors.
 
-use odeon::{Node, NodeBuilder};
 use odeon_client::AclOperation::{All, Alter, Read, Write};
 use odeon_client::AclResourceType::{Cluster, Group, Topic};
 use odeon_client::{Acl, Admin, Client, ClientConfig, OffsetSpec, Record, Sasl};
 use odeon_model::TopicPartition;
+use odeon_node::{Node, NodeBuilder};
 use serde_json::Value;
 
 use crate::security::acls::{CLASS, CLASS_KEY};

@@ -39,7 +39,7 @@ fn changes() -> Vec<(&'static str, &'static str, Value)> {
     ]
 }
 
-fn secured() -> odeon::NodeBuilder {
+fn secured() -> odeon_node::NodeBuilder {
     builder("SASL_PLAINTEXT")
         .set(CLASS_KEY, CLASS)
         .set("super.users", "User:admin;User:worker")

@@ -1,6 +1,6 @@
 //! The calls of durable actors.
 
-use odeon::Node;
+use odeon_node::Node;
 use odeon_streams::{BoxError, Call, Durable, DurableActor, Effects, HOUR};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Connectors and their dead letters.
 
-use odeon::Node;
+use odeon_node::Node;
 use serde_json::{Value, json};
 
 use super::{cluster, column, stop};

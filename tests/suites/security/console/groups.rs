@@ -1,6 +1,6 @@
 //! Groups, their lag, and resetting their offsets.
 
-use odeon::Node;
+use odeon_node::Node;
 use serde_json::{Value, json};
 
 use super::{cluster, column, stop};

@@ -1,7 +1,7 @@
 //! Producing, browsing and following records.
 
-use odeon::Node;
 use odeon_client::{Record, RecordHeader, TransactionalConfig};
+use odeon_node::Node;
 use serde_json::{Value, json};
 
 use super::{cluster, column, stop};
