@@ -79,6 +79,13 @@ pub struct NodeParts {
     pub balancer: Arc<View<BalancerStatus>>,
 }
 
+#[rustfmt::skip]
+odeon_kernel::thread_safe!(NodeParts {
+    node_id, cluster_id, incarnation_id, config, properties, clock, blocking, image, routing, controller, groups,
+    transactions, logs, quorum, mesh, producer_ids, tiering, actors, limits, stalls, failback, scrub_progress,
+    balancer,
+});
+
 /// Omits the parts that hold the node's properties, which include passwords.
 impl std::fmt::Debug for NodeParts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

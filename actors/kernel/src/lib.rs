@@ -44,6 +44,7 @@ pub mod stalls;
 pub mod supervisor;
 pub mod system;
 pub mod task;
+mod thread_safe;
 pub mod view;
 pub mod watch;
 

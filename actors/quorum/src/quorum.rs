@@ -44,6 +44,8 @@ pub struct Quorum {
     shared: Arc<Shared>,
 }
 
+odeon_kernel::thread_safe!(Quorum { shared });
+
 /// The components of a replica.
 pub(crate) struct Parts {
     pub(crate) raft: Raft,

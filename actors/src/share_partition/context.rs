@@ -30,6 +30,11 @@ pub struct ShareContext {
     pub(crate) stalls: Stalls,
 }
 
+#[rustfmt::skip]
+odeon_kernel::thread_safe!(ShareContext {
+    node_id, properties, clock, blocking, image, routing, controller, groups, mesh, tiering, stalls,
+});
+
 /// Omits the properties, which include passwords.
 impl std::fmt::Debug for ShareContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

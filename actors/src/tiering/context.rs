@@ -33,6 +33,12 @@ pub struct TieringContext {
     pub(crate) failback: FailbackWait,
 }
 
+#[rustfmt::skip]
+odeon_kernel::thread_safe!(TieringContext {
+    node_id, cluster_id, incarnation_id, properties, clock, blocking, image, routing, controller, groups, quorum,
+    stalls, failback,
+});
+
 /// Omits the properties, which include passwords.
 impl std::fmt::Debug for TieringContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -26,6 +26,8 @@ const FAILED_READ_EXPIRY: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 pub struct RemoteStorage(pub(super) Arc<Shared>);
 
+odeon_kernel::thread_safe!(RemoteStorage { 0 });
+
 #[derive(Debug)]
 pub(super) struct Shared {
     store: SharedStore,

@@ -83,6 +83,13 @@ pub struct GatewayState {
     pub request_log: bool,
 }
 
+#[rustfmt::skip]
+odeon_kernel::thread_safe!(GatewayState {
+    node, authorizer, tls, acls, registry, user_actors, audit, quotas, metrics, telemetry, logins, warnings,
+    topic_creation, large_requests, fetch_sessions, share_sessions, shares, peer_links, budget, responses, offload,
+    pace, request_log,
+});
+
 impl GatewayState {
     /// The role of the listener with this name.
     pub fn role_of(&self, listener: &str) -> ListenerRole {

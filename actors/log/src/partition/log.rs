@@ -105,6 +105,8 @@ pub struct Log {
     pub(crate) shared: Arc<Shared>,
 }
 
+odeon_kernel::thread_safe!(Log { shared });
+
 impl Log {
     pub(crate) fn assemble(
         partition: TopicPartition,

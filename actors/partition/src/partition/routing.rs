@@ -78,6 +78,11 @@ pub struct RoutingTable {
     suspension: RwLock<Option<Suspension>>,
 }
 
+#[rustfmt::skip]
+odeon_kernel::thread_safe!(RoutingTable {
+    routes, followed, added, traffic, batcher, rejected, suspension,
+});
+
 impl RoutingTable {
     /// The reason why this broker has stopped replicas that the metadata assigns to it, if it has.
     pub fn suspension(&self) -> Option<Suspension> {
