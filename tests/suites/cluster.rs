@@ -2,6 +2,7 @@
 //! block threads.
 
 use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::time::Duration;
 
 use odeon_kernel::spawn;
@@ -46,8 +47,10 @@ pub(crate) fn threads_within(limit: Duration, test: impl Future<Output = ()> + S
     print_logs();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let result =
-        runtime.block_on(async { tokio::time::timeout(limit, spawn(Box::pin(test))).await });
+    // With this type erased, `block_on` is compiled once for all tests.
+    let limited: Pin<Box<dyn Future<Output = _>>> =
+        Box::pin(async { tokio::time::timeout(limit, spawn(test)).await });
+    let result = runtime.block_on(limited);
     // This precedes the panic, because dropping the runtime would wait for threads that a failed test left blocked.
     runtime.shutdown_background();
     result.expect("the test timed out").unwrap();

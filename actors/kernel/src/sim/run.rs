@@ -1,6 +1,7 @@
 //! Runs a whole simulation on one thread, in simulated time.
 
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use crate::clock::SharedClock;
@@ -26,6 +27,15 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    run_boxed(clock, rng, Box::pin(work))
+}
+
+/// Tokio's `block_on` is compiled once for each output here, instead of once for each test.
+fn run_boxed<T: Send + 'static>(
+    clock: &SimClock,
+    rng: &Arc<Rng>,
+    work: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> T {
     let ambient = Ambient { clock: Arc::new(clock.clone()) as SharedClock, rng: Arc::clone(rng) };
     let _entered = ambient.enter();
     let timers = clock.clone();
