@@ -228,6 +228,8 @@ impl Member {
                 topic_id: self.consumer.topic_id(&partition),
                 offsets: first.offset..last.offset + 1,
             };
+            // A rebalance can begin between this step's check and its poll, which must not revoke the partition then.
+            self.consumer.set_in_use(&partition, true);
             self.outstanding.push(origin, self.recipient.send(Batch { partition, records }));
         }
     }
@@ -320,6 +322,9 @@ impl Member {
                 group = self.consumer.group_id(),
                 "failed to commit acknowledged batches; they will be delivered again"
             );
+        }
+        for partition in self.consumer.assignment() {
+            self.consumer.set_in_use(&partition, false);
         }
         in_time
     }
