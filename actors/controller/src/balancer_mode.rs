@@ -3,26 +3,20 @@
 //! A cluster stores its default when it is created, so an upgrade or a recovery changes nothing. A mode that is set on
 //! any other node wins over that default. A node registers the one in its file as it does its [limits](crate::limits).
 
-use odeon_metadata::{ConfigResource, ConfigResourceType, FeatureRange, MetadataImage};
+use odeon_metadata::{ConfigResource, FeatureRange, MetadataImage};
 use odeon_model::config::{BrokerLayers, ConfigMap, ConfigSource, DescribedConfig};
 use odeon_schema::metadata::ConfigRecord;
+
+use crate::table::Table;
 
 /// The broker setting.
 pub const SETTING: &str = "odeon.balancer.mode";
 /// The modes, beginning with the one that does least.
 const MODES: [&str; 3] = ["off", "repair", "balance"];
-/// The config resource with the default. It is no legal topic name, so clients cannot read or change it.
-const RESOURCE: &str = "odeon:cluster-defaults";
 
 /// The metadata record that gives a new cluster its default.
 pub(crate) fn first_record() -> ConfigRecord {
-    ConfigRecord {
-        resource_type: ConfigResourceType::Topic.code(),
-        resource_name: RESOURCE.to_owned(),
-        name: SETTING.to_owned(),
-        value: Some("repair".to_owned()),
-        ..Default::default()
-    }
+    Table::ClusterDefaults.record(SETTING, Some("repair".to_owned()))
 }
 
 /// The feature with which a node registers the mode in its file, if that has one.
@@ -40,7 +34,7 @@ pub fn in_force<'a>(image: &'a MetadataImage, layers: BrokerLayers<'a>) -> &'a s
 }
 
 fn default(image: &MetadataImage) -> &str {
-    let Some(stored) = image.config_value(&ConfigResource::topic(RESOURCE), SETTING) else {
+    let Some(stored) = Table::ClusterDefaults.get(image, SETTING) else {
         return "off";
     };
     let brokers = image.brokers().map(|one| (one.id, &one.features));
@@ -53,7 +47,7 @@ fn default(image: &MetadataImage) -> &str {
         let dynamic = image.config_value(&ConfigResource::broker(id), SETTING);
         explicit.extend(dynamic.map(|text| text.trim()).or(in_file));
     }
-    MODES.into_iter().find(|mode| explicit.contains(mode)).unwrap_or(&**stored)
+    MODES.into_iter().find(|mode| explicit.contains(mode)).unwrap_or(stored)
 }
 
 /// Puts the cluster's default into a broker's description.

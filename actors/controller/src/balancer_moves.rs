@@ -4,15 +4,13 @@
 //! reassignment, and the brokers throttle it without a change to the operator's throttle settings. A record counts only
 //! while it matches the partition's reassignment, because a controller of an older release does not remove it.
 
-use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
+use odeon_metadata::MetadataImage;
 use odeon_model::goal::Goal;
 use odeon_model::{NodeId, PartitionId, TopicId};
 use odeon_schema::metadata::ConfigRecord;
 use serde::{Deserialize, Serialize};
 
-/// The config resource that maps `TOPIC_ID:PARTITION` to `REASON FROM TO`. It is no legal topic name, so clients cannot
-/// read or change it.
-const RESOURCE: &str = "odeon:balancer-moves";
+use crate::table::Table;
 
 /// The suffix of a move whose replicas a request has reordered.
 const REORDERED: &str = " reordered";
@@ -106,22 +104,21 @@ pub(crate) fn name((topic_id, partition): Key) -> String {
 
 /// Returns the partitions that have a record, including those whose moves have finished.
 pub fn recorded(image: &MetadataImage) -> Vec<Key> {
-    keys_in(image, RESOURCE)
+    keys_in(image, Table::BalancerMoves)
 }
 
-/// The partitions that are the keys of a config resource.
-pub(crate) fn keys_in(image: &MetadataImage, resource: &str) -> Vec<Key> {
+/// The partitions that are the keys of a table.
+pub(crate) fn keys_in(image: &MetadataImage, table: Table) -> Vec<Key> {
     let parse = |name: &String| {
         let (topic_id, partition) = name.split_once(':')?;
         Some((topic_id.parse().ok()?, partition.parse().ok()?))
     };
-    let records = image.config_map(&ConfigResource::topic(resource));
-    records.keys().filter_map(parse).collect()
+    table.rows(image).keys().filter_map(parse).collect()
 }
 
 /// Returns a partition's recorded move, which may have finished.
 pub fn record_of(image: &MetadataImage, key: Key) -> Option<Move> {
-    Move::parse(image.config_value(&ConfigResource::topic(RESOURCE), &name(key))?)
+    Move::parse(Table::BalancerMoves.get(image, &name(key))?)
 }
 
 /// Returns a partition's reassignment in progress, if it is the Balancer's.
@@ -136,18 +133,7 @@ pub fn in_progress(image: &MetadataImage, key: Key) -> Option<Move> {
 /// The metadata record that stores or removes a move.
 pub(crate) fn record(key: Key, value: Option<Move>) -> ConfigRecord {
     let text = value.map(|one| format!("{} {} {}", one.reason.name(), one.from, one.to));
-    entry(RESOURCE, name(key), text)
-}
-
-/// The metadata record that sets or removes a key of a config resource of the type `Topic`.
-pub(crate) fn entry(resource: &str, name: String, value: Option<String>) -> ConfigRecord {
-    ConfigRecord {
-        resource_type: ConfigResourceType::Topic.code(),
-        resource_name: resource.to_owned(),
-        name,
-        value,
-        ..Default::default()
-    }
+    Table::BalancerMoves.record(name(key), text)
 }
 
 /// The metadata record that stores a move whose replicas a request has reordered.
@@ -158,6 +144,6 @@ pub(crate) fn reordered_record(key: Key, value: Move) -> ConfigRecord {
 }
 
 pub(crate) fn is_reordered(image: &MetadataImage, key: Key) -> bool {
-    let text = image.config_value(&ConfigResource::topic(RESOURCE), &name(key));
+    let text = Table::BalancerMoves.get(image, &name(key));
     text.is_some_and(|text| text.ends_with(REORDERED))
 }

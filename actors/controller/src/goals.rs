@@ -1,26 +1,13 @@
 //! How the metadata stores operators' goals and the rates of moves.
-//!
-//! They are config resources whose names are no legal topic names, so clients cannot read or change them.
-//!
-//! | resource | key | value |
-//! |---|---|---|
-//! | `odeon:goals` | a goal's name | `RATE`, then the factor or the excluded nodes; or `cancelled` |
-//! | `odeon:goal-overrides:HASH` | `TOPIC_ID:PARTITION` | empty; the goal with this XXH3 of its name leaves it alone |
-//! | `odeon:move-terms` | `TOPIC_ID:PARTITION` | `RATE`, then that hash if a goal started the move |
-//! | `odeon:last-throttle` | `sequence`, `rate` | the latest change of all rates; it limits nothing itself |
-//!
-//! A rate of `-` is no limit.
 
-use odeon_metadata::{ConfigResource, MetadataImage};
+use odeon_metadata::MetadataImage;
 use odeon_model::goal::{Goal, Goals, PendingGoal};
 use odeon_schema::metadata::ConfigRecord;
 use twox_hash::XxHash3_64;
 
-use crate::balancer_moves::{self, Key, entry};
+use crate::balancer_moves::{self, Key};
+use crate::table::Table;
 
-pub(crate) const GOALS: &str = "odeon:goals";
-const TERMS: &str = "odeon:move-terms";
-pub(crate) const LAST_THROTTLE: &str = "odeon:last-throttle";
 pub(crate) const CANCELLED: &str = "cancelled";
 
 /// The rate and the owner of a reassignment in progress. They are removed in the metadata entry that ends it.
@@ -35,8 +22,7 @@ pub struct Terms {
 impl Terms {
     /// Reads the terms of a partition's reassignment.
     pub fn of(image: &MetadataImage, key: Key) -> Self {
-        let all = image.config(&ConfigResource::topic(TERMS));
-        let Some(text) = all.and_then(|all| all.get(balancer_moves::name(key).as_str())) else {
+        let Some(text) = Table::MoveTerms.get(image, &balancer_moves::name(key)) else {
             return Self::default();
         };
         let mut numbers = text.split(' ').map(|value| value.parse::<u64>().ok());
@@ -46,7 +32,8 @@ impl Terms {
     /// The metadata record that stores these terms.
     pub fn record(self, key: Key) -> ConfigRecord {
         let text = format!("{} {}", number(self.rate), number(self.goal));
-        entry(TERMS, balancer_moves::name(key), (self != Self::default()).then_some(text))
+        Table::MoveTerms
+            .record(balancer_moves::name(key), (self != Self::default()).then_some(text))
     }
 }
 
@@ -61,10 +48,9 @@ pub fn id(goal: &Goal) -> u64 {
 
 /// Reads all goals.
 pub fn list(image: &MetadataImage) -> Goals {
-    let resource = ConfigResource::topic(LAST_THROTTLE);
-    let read = |key: &str| image.config_value(&resource, key)?.parse::<u64>().ok();
+    let read = |key: &str| Table::LastThrottle.get(image, key)?.parse::<u64>().ok();
     let mut goals = Goals { last_throttle: read("sequence").zip(read("rate")), ..Goals::default() };
-    for (name, value) in image.config_map(&ConfigResource::topic(GOALS)) {
+    for (name, value) in Table::Goals.rows(image) {
         match value == CANCELLED {
             true => goals.cancelled.push(name),
             false => goals.pending.extend(parse(&name, &value)),
@@ -76,7 +62,7 @@ pub fn list(image: &MetadataImage) -> Goals {
 /// Reads the pending goal that has the name of `goal`.
 pub(crate) fn find(image: &MetadataImage, goal: &Goal) -> Option<PendingGoal> {
     let name = goal.name();
-    let value: &str = image.config_value(&ConfigResource::topic(GOALS), &name)?;
+    let value = Table::Goals.get(image, &name)?;
     parse(&name, value).filter(|_| value != CANCELLED)
 }
 
@@ -108,21 +94,17 @@ pub fn record(goal: &Goal, rate: Option<u64>) -> ConfigRecord {
         Goal::ReplicationFactor { factor, .. } => values.push(factor.to_string()),
         Goal::Rebalance { exclude, .. } => values.extend(exclude.iter().map(ToString::to_string)),
     }
-    entry(GOALS, goal.name(), Some(values.join(" ")))
-}
-
-pub(crate) fn overrides_resource(goal: &Goal) -> String {
-    format!("odeon:goal-overrides:{}", id(goal))
+    Table::Goals.record(goal.name(), Some(values.join(" ")))
 }
 
 /// The partitions that an operator has reassigned since a goal was set.
 pub fn overridden(image: &MetadataImage, goal: &Goal) -> Vec<Key> {
-    balancer_moves::keys_in(image, &overrides_resource(goal))
+    balancer_moves::keys_in(image, Table::GoalOverrides(id(goal)))
 }
 
 /// The partitions whose reassignments have [`Terms`].
 pub fn moves(image: &MetadataImage) -> Vec<Key> {
-    balancer_moves::keys_in(image, TERMS)
+    balancer_moves::keys_in(image, Table::MoveTerms)
 }
 
 /// The partitions whose reassignments a goal has started.

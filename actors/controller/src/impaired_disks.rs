@@ -10,16 +10,16 @@ use odeon_metadata::{BrokerImage, ConfigResource, MetadataImage, PartitionImage}
 use odeon_model::{NodeId, Uuid};
 
 use crate::restrictions::without_store;
+use crate::table::Table;
 
 pub mod probes;
 
 /// The setting that lets the controller mark directories.
 pub const ISOLATION_ENABLE: &str = "odeon.log.dir.isolation.enable";
 
-/// Maps the ids of directories to `IMPAIRMENT BROKER_EPOCH`. While there are any, it also maps the ids of brokers that
-/// are about to stop to `stopping`. It is no legal topic name, so clients cannot change it.
+/// Reading the marks allocates no name.
 pub(crate) static MARKS: LazyLock<ConfigResource> =
-    LazyLock::new(|| ConfigResource::topic("odeon:impaired-disks"));
+    LazyLock::new(|| Table::ImpairedDisks.resource());
 
 /// Why writes should not wait for a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,4 +135,16 @@ pub fn substitute(
             && !drained.contains(id)
             && !unfit.contains(id)
     })
+}
+
+/// Whether the disk of `node` keeps it from replacing the leader. A drained leader is replaced nevertheless.
+pub fn prevents_election(
+    image: &MetadataImage,
+    topic: &str,
+    partition: &PartitionImage,
+    node: NodeId,
+    drained: &BTreeSet<NodeId>,
+) -> bool {
+    !drained.contains(&partition.leader)
+        && substitute(image, topic, partition, node, drained).is_some()
 }

@@ -16,3 +16,4 @@ pub mod restrictions;
 pub mod schemas_topic;
 pub mod settings;
 pub mod shell;
+mod table;

@@ -4,20 +4,16 @@
 
 use std::collections::BTreeSet;
 
-use odeon_metadata::{
-    ConfigResource, ConfigResourceType, MetadataImage, PartitionImage, directory,
-};
+use odeon_metadata::{ConfigResource, MetadataImage, PartitionImage, directory};
 use odeon_model::config::{ConfigMap, REMOTE_OWNER};
 use odeon_model::{BalancerStatus, NodeId};
 use odeon_schema::metadata::ConfigRecord;
 use serde::{Deserialize, Serialize};
 
+use crate::table::Table;
+
 /// The setting that lists the brokers that are being removed.
 pub const DECOMMISSIONED_NODES: &str = "odeon.decommissioned.nodes";
-
-/// The config resource that maps the ids of impaired brokers to `LACKS_STORE CANNOT_APPEND UNREACHABLE_LEADERS`. It is
-/// no legal topic name, so clients cannot read or change it.
-const RESOURCE: &str = "odeon:broker-conditions";
 
 /// What a running broker cannot do. A broker of 0.1.2 reports nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,8 +30,8 @@ pub struct Condition {
 impl Condition {
     /// Returns what a broker has last reported.
     pub fn of(image: &MetadataImage, broker: NodeId) -> Self {
-        let text = image.config_value(&ConfigResource::topic(RESOURCE), &broker.to_string());
-        text.and_then(|text| Self::parse(text)).unwrap_or_default()
+        let text = Table::BrokerConditions.get(image, &broker.to_string());
+        text.and_then(Self::parse).unwrap_or_default()
     }
 
     /// Later releases may append further values.
@@ -52,13 +48,7 @@ impl Condition {
     pub fn record(self, broker: NodeId) -> ConfigRecord {
         let text =
             format!("{} {} {}", self.lacks_store, self.cannot_append, self.unreachable_leaders);
-        ConfigRecord {
-            resource_type: ConfigResourceType::Topic.code(),
-            resource_name: RESOURCE.to_owned(),
-            name: broker.to_string(),
-            value: (self != Self::default()).then_some(text),
-            ..Default::default()
-        }
+        Table::BrokerConditions.record(broker, (self != Self::default()).then_some(text))
     }
 }
 

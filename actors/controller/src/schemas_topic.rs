@@ -1,13 +1,14 @@
 //! The rules for `_schemas`. They apply only while the built-in registry owns the topic, because another registry may
 //! keep its schemas under the same name.
 
-use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
+use odeon_metadata::{ConfigResource, MetadataImage};
 use odeon_model::ErrorCode;
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{self, PROMOTED_END};
 use odeon_schema::metadata::ConfigRecord;
 
 use crate::refusal::Refusal;
+use crate::table::Table;
 
 /// The topic's name.
 pub const NAME: &str = "_schemas";
@@ -20,26 +21,17 @@ pub const REQUIRED_CONFIGS: [(&str, &str); 3] = [
     ("unclean.leader.election.enable", "false"),
 ];
 
-/// The config resource of [`forgotten_ids`]. It is no legal topic name, so clients cannot read or change it.
-const EVENTS: &str = "odeon:registry";
 const FORGOTTEN_IDS: &str = "forgotten.ids";
 
 /// Names the last event after which records may have schema ids that `_schemas` lacks: its deletion, or the restore of
 /// a tiered topic.
 pub fn forgotten_ids(image: &MetadataImage) -> Option<String> {
-    let event = image.config_value(&ConfigResource::topic(EVENTS), FORGOTTEN_IDS)?;
-    Some(event.to_string())
+    Table::Registry.get(image, FORGOTTEN_IDS).map(str::to_owned)
 }
 
 /// Returns the record that sets [`forgotten_ids`].
 pub(crate) fn forget_ids(event: String) -> ConfigRecord {
-    ConfigRecord {
-        resource_type: ConfigResourceType::Topic.code(),
-        resource_name: EVENTS.to_owned(),
-        name: FORGOTTEN_IDS.to_owned(),
-        value: Some(event),
-        ..Default::default()
-    }
+    Table::Registry.record(FORGOTTEN_IDS, Some(event))
 }
 
 fn has(configs: &ConfigMap, key: &str, value: &str) -> bool {
@@ -96,6 +88,8 @@ pub(crate) fn check_configs(topic: &str, proposed: &ConfigMap) -> Result<(), Ref
 
 #[cfg(test)]
 mod tests {
+    use odeon_metadata::ConfigResourceType;
+
     use super::*;
 
     fn set(image: &mut MetadataImage, name: &str, value: &str) {

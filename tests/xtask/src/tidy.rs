@@ -180,7 +180,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 const LAYERS: &[(&[&str], &str)] = &[
     (
         &["actors/controller/src/", "actors/partition/src/", "actors/group/src/", "actors/src/"],
-        "refusal schemas_topic internal_topics settings limits balancer_mode balancer_moves restrictions \
+        "refusal table schemas_topic internal_topics settings limits balancer_mode balancer_moves restrictions \
          impaired_disks goals quota pattern client_metrics shell \
          controller producer_ids test_logs partition storage cleaner mover coordinators group transaction routers \
          failback_wait tiering share_partition quorum_guard peer_links broker node lag recovered_offsets placement \

@@ -6,29 +6,26 @@
 use odeon_kernel::Rng;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_log::RECOVERY_GRACE_MS;
-use odeon_metadata::{ConfigResource, MetadataImage, MetadataRecord, NO_LEADER};
+use odeon_metadata::{MetadataImage, MetadataRecord, NO_LEADER};
 use odeon_schema::metadata::register_broker_record::BrokerFeature;
 use odeon_schema::metadata::{PartitionRecord, ProducerIdsRecord};
 
 use super::LOG_REPORTS_FEATURE;
 use super::state::give_up_writing;
-use crate::balancer_moves::entry;
+use crate::table::Table;
 
 /// More changes of one partition than a copy can lack. Clients ignore a leader with an epoch below one they have seen.
 pub const EPOCH_GAP: i32 = 1_000_000;
 
-/// The config resource whose keys are the times of the recoveries. It is no legal topic name, so clients cannot see it.
-const RECOVERIES: &str = "odeon:recoveries";
-
 /// Adds the time of its recovery to a [`recovered_image`], in milliseconds since 1970.
 pub fn note_recovery(image: &mut MetadataImage, now_ms: i64) {
-    let record = entry(RECOVERIES, now_ms.to_string(), Some(image.cluster_id().to_string()));
+    let record = Table::Recoveries.record(now_ms, Some(image.cluster_id().to_string()));
     image.apply(&record.into());
 }
 
 /// Returns the times that [`note_recovery`] has added, in no particular order.
 pub fn recovery_times(image: &MetadataImage) -> Vec<i64> {
-    let times = image.config_map(&ConfigResource::topic(RECOVERIES)).into_keys();
+    let times = Table::Recoveries.rows(image).into_keys();
     times.filter_map(|time| time.parse().ok()).collect()
 }
 

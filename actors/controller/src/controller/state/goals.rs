@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use odeon_metadata::{ConfigResource, MetadataImage, OPERATIONS_VERSION_FEATURE};
+use odeon_metadata::{MetadataImage, OPERATIONS_VERSION_FEATURE};
 use odeon_model::goal::{Goal, GoalRequest, Goals, PendingGoal};
 use odeon_model::{BalancerStatus, ErrorCode, NodeId};
 
 use super::{Decisions, Draft};
-use crate::balancer_moves::{self, Key, entry};
+use crate::balancer_moves::{self, Key};
 use crate::controller::message::{Reassignment, Refusal};
-use crate::goals::{self, CANCELLED, GOALS, Terms, moves_of};
+use crate::goals::{self, CANCELLED, Terms, moves_of};
 use crate::restrictions::{DECOMMISSIONED_NODES, listed_nodes};
+use crate::table::Table;
 
 /// The most goals that can be pending. With the next two limits, their list fits in a message between nodes.
 const MAX_GOALS: usize = 64;
@@ -27,8 +28,8 @@ fn listing(goal: &Goal) -> Option<(&'static str, NodeId)> {
 }
 
 /// The replicas of a partition once its reassignment has finished.
-fn target(image: &MetadataImage, key: Key) -> Vec<NodeId> {
-    let Some(one) = image.partition_by_id(key.0, key.1) else {
+pub(super) fn target(image: &MetadataImage, request: &Reassignment) -> Vec<NodeId> {
+    let Some(one) = image.partition(&request.topic, request.partition) else {
         return Vec::new();
     };
     one.replicas.iter().copied().filter(|id| !one.removing_replicas.contains(id)).collect()
@@ -66,7 +67,7 @@ impl Draft {
     fn throttle_all(&mut self, rate: u64) {
         let sequence = goals::list(&self.image).last_throttle.map_or(0, |(last, _)| last + 1);
         for (key, value) in [("sequence", sequence), ("rate", rate)] {
-            self.push(entry(goals::LAST_THROTTLE, key.to_owned(), Some(value.to_string())));
+            self.push(Table::LastThrottle.record(key, Some(value.to_string())));
         }
         let image = self.image.clone();
         for one in goals::list(&image).pending {
@@ -80,9 +81,9 @@ impl Draft {
     }
 
     fn clear_overrides(&mut self, goal: &Goal) {
-        let resource = goals::overrides_resource(goal);
+        let overrides = Table::GoalOverrides(goals::id(goal));
         for key in goals::overridden(&self.image, goal) {
-            self.push(entry(&resource, balancer_moves::name(key), None));
+            self.push(overrides.record(balancer_moves::name(key), None));
         }
     }
 
@@ -90,24 +91,23 @@ impl Draft {
     pub(in crate::controller) fn finish_goal(&mut self, goal: &Goal) {
         if goals::find(&self.image, goal).is_some_and(|stored| stored.goal == *goal) {
             self.clear_overrides(goal);
-            self.push(entry(GOALS, goal.name(), None));
+            self.push(Table::Goals.record(goal.name(), None));
         }
     }
 
-    /// Keeps the pending goals from undoing an operator's reassignment, which was applied to the image `before`.
+    /// Keeps the pending goals from undoing an operator's reassignment, which has replaced the target `old`.
     pub(super) fn override_goals(
         &mut self,
         pending: &[PendingGoal],
-        before: &MetadataImage,
+        old: &[NodeId],
         request: &Reassignment,
     ) {
-        let Some(key) = before.topic(&request.topic).map(|topic| (topic.id, request.partition))
+        let Some(key) = self.image.topic(&request.topic).map(|topic| (topic.id, request.partition))
         else {
             return;
         };
-        let old = target(before, key);
-        let new = target(&self.image, key);
-        let sets_replicas = old == new || BTreeSet::from_iter(&old) != BTreeSet::from_iter(&new);
+        let new = target(&self.image, request);
+        let sets_replicas = old == new || BTreeSet::from_iter(old) != BTreeSet::from_iter(&new);
         if sets_replicas {
             self.edit_terms(key, |terms| Terms {
                 rate: terms.rate.filter(|_| old == new),
@@ -125,8 +125,8 @@ impl Draft {
                 }
             };
             if conflicts {
-                let resource = goals::overrides_resource(&one.goal);
-                self.push(entry(&resource, balancer_moves::name(key), Some(String::new())));
+                let overrides = Table::GoalOverrides(goals::id(&one.goal));
+                self.push(overrides.record(balancer_moves::name(key), Some(String::new())));
             }
         }
     }
@@ -186,7 +186,7 @@ impl Decisions {
         }
         if all.pending.len() + all.cancelled.len() >= MAX_GOALS {
             for name in all.cancelled {
-                draft.push(entry(GOALS, name, None));
+                draft.push(Table::Goals.record(name, None));
             }
         }
         if earlier.as_ref().is_some_and(|one| one.goal != *goal) {
@@ -247,7 +247,7 @@ impl Decisions {
             draft.edit_terms(key, |old| Terms { goal: None, ..old });
         }
         draft.clear_overrides(goal);
-        draft.push(entry(GOALS, goal.name(), Some(CANCELLED.to_owned())));
+        draft.push(Table::Goals.record(goal.name(), Some(CANCELLED.to_owned())));
     }
 
     /// Cancels the goals whose topic or node is gone, or whose node has been taken off its list.
@@ -279,9 +279,8 @@ impl Decisions {
         key: Key,
         replicas: &[NodeId],
     ) -> Result<(), Refusal> {
-        let overrides = ConfigResource::topic(goals::overrides_resource(goal));
-        let is_overridden =
-            draft.image.config_value(&overrides, &balancer_moves::name(key)).is_some();
+        let overrides = Table::GoalOverrides(goals::id(goal));
+        let is_overridden = overrides.get(&draft.image, &balancer_moves::name(key)).is_some();
         let Some(stored) =
             goals::find(&draft.image, goal).filter(|one| one.goal == *goal && !is_overridden)
         else {

@@ -8,6 +8,7 @@ use odeon_metadata::{MetadataImage, PartitionImage, ReplicaChanges, TopicImage};
 use odeon_model::{ErrorCode, NodeId, Uuid};
 
 use super::assignment::{check_assignment, default_directory};
+use super::goals::target;
 use super::partitions::ElectionScope;
 use super::{Decisions, Draft};
 use crate::balancer_moves::{self, BalancerRequest, Move, Step};
@@ -84,9 +85,9 @@ impl Decisions {
         requests
             .iter()
             .map(|request| -> Result<(), Refusal> {
-                let before = draft.image.clone();
+                let old = target(&draft.image, request);
                 self.reassign(draft, request, allow_replication_factor_change)?;
-                draft.override_goals(&pending, &before, request);
+                draft.override_goals(&pending, &old, request);
                 Ok(())
             })
             .collect()

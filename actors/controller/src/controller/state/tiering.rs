@@ -6,24 +6,20 @@
 //! The owner is also the *writer token*, which the topic's manifests must have, until the cluster is recovered or takes
 //! the topic over. A recovered cluster is a copy with the same owners, so it has no token and only reads.
 
-use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage, TIERING_VERSION_FEATURE};
+use odeon_metadata::{ConfigResource, MetadataImage, TIERING_VERSION_FEATURE};
 use odeon_model::config::{ConfigMap, REMOTE_OWNER};
 use odeon_model::{ErrorCode, LeaderEpoch, TopicId, Uuid};
 use odeon_schema::metadata::{ConfigRecord, PartitionChangeRecord};
 
 use super::{Decisions, Draft};
 use crate::controller::message::Refusal;
+use crate::table::Table;
 
-/// The config resource that maps topic ids to owners. It is no legal topic name, so clients cannot read or change it.
-const DELETIONS: &str = "odeon:remote-deletions";
-/// The config resource that maps owners to their writer tokens, where those differ. A topic that is not tiered has its
-/// id in place of an owner.
-const WRITERS: &str = "odeon:remote-writers";
 const READ_ONLY: &str = "none";
 
 /// Returns the ids and writer tokens of the topics whose objects in the remote store must be deleted.
 pub fn remote_deletions(image: &MetadataImage) -> Vec<(TopicId, Uuid)> {
-    let pending = image.config_map(&ConfigResource::topic(DELETIONS));
+    let pending = Table::RemoteDeletions.rows(image);
     let parse = |(id, owner): (String, String)| Some((id.parse().ok()?, owner.parse().ok()?));
     pending.into_iter().filter_map(parse).collect()
 }
@@ -36,23 +32,13 @@ pub fn owner_of(image: &MetadataImage, topic: &str) -> Option<Uuid> {
 
 /// Returns the writer token of the topic with this owner, or `None` if the cluster must not change its objects.
 pub fn writer_of(image: &MetadataImage, owner: Uuid) -> Option<Uuid> {
-    let token = image.config_value(&ConfigResource::topic(WRITERS), &owner.to_string());
+    let token = Table::RemoteWriters.get(image, &owner.to_string());
     token.map_or(Some(owner), |token| token.parse().ok())
 }
 
 /// Returns a topic's writer token, or `None` if it is not tiered or the cluster must not change its objects.
 pub fn topic_writer(image: &MetadataImage, topic: &str) -> Option<Uuid> {
     writer_of(image, owner_of(image, topic)?)
-}
-
-fn entry(resource: &str, key: Uuid, value: Option<String>) -> ConfigRecord {
-    ConfigRecord {
-        resource_type: ConfigResourceType::Topic.code(),
-        resource_name: resource.to_owned(),
-        name: key.to_string(),
-        value,
-        ..Default::default()
-    }
 }
 
 /// Returns the records that keep a recovered cluster from changing the store, also by a pending deletion.
@@ -63,8 +49,8 @@ pub(in crate::controller) fn give_up_writing(image: &MetadataImage) -> Vec<Confi
     let owners = topics.map(|topic| owner_of(image, &topic.name).unwrap_or(topic.id));
     let deletions = remote_deletions(image).into_iter();
     owners
-        .map(|owner| entry(WRITERS, owner, Some(READ_ONLY.to_owned())))
-        .chain(deletions.map(|(topic_id, _)| entry(DELETIONS, topic_id, None)))
+        .map(|owner| Table::RemoteWriters.record(owner, Some(READ_ONLY.to_owned())))
+        .chain(deletions.map(|(topic_id, _)| Table::RemoteDeletions.record(topic_id, None)))
         .collect()
 }
 
@@ -77,10 +63,10 @@ pub(super) fn delete_objects(draft: &mut Draft, topic: &str) {
     let owner = owner_of(&draft.image, topic).unwrap_or(topic_id);
     let writer = writer_of(&draft.image, owner);
     if let Some(writer) = writer.filter(|_| owner != topic_id) {
-        draft.push(entry(DELETIONS, topic_id, Some(writer.to_string())));
+        draft.push(Table::RemoteDeletions.record(topic_id, Some(writer.to_string())));
     }
     if writer != Some(owner) {
-        draft.push(entry(WRITERS, owner, None));
+        draft.push(Table::RemoteWriters.record(owner, None));
     }
 }
 
@@ -91,10 +77,10 @@ pub(super) fn change_owner(draft: &mut Draft, topic: &str, proposed: &ConfigMap)
         return;
     };
     let read_only = || Some(READ_ONLY.to_owned());
-    match proposed.get(REMOTE_OWNER).and_then(|owner| owner.parse().ok()) {
+    match proposed.get(REMOTE_OWNER).and_then(|owner| owner.parse::<Uuid>().ok()) {
         Some(owner) if writer_of(&draft.image, topic_id).is_none() => {
-            draft.push(entry(WRITERS, topic_id, None));
-            draft.push(entry(WRITERS, owner, read_only()));
+            draft.push(Table::RemoteWriters.record(topic_id, None));
+            draft.push(Table::RemoteWriters.record(owner, read_only()));
         }
         Some(_) => {}
         None => {
@@ -102,7 +88,7 @@ pub(super) fn change_owner(draft: &mut Draft, topic: &str, proposed: &ConfigMap)
                 return;
             };
             if writer_of(&draft.image, owner).is_none() {
-                draft.push(entry(WRITERS, topic_id, read_only()));
+                draft.push(Table::RemoteWriters.record(topic_id, read_only()));
             }
             delete_objects(draft, topic);
         }
@@ -164,7 +150,7 @@ impl Decisions {
         if writer_of(&draft.image, owner) == Some(writer) {
             return Ok(());
         }
-        draft.push(entry(WRITERS, owner, Some(writer.to_string())));
+        draft.push(Table::RemoteWriters.record(owner, Some(writer.to_string())));
         for (index, partition) in &topic.partitions {
             if partition.leader_epoch < stored_epoch {
                 let mut raised = partition.to_record(topic_id, *index);
@@ -191,7 +177,7 @@ impl Decisions {
         owner: Uuid,
     ) {
         if remote_deletions(&draft.image).contains(&(topic_id, owner)) {
-            draft.push(entry(DELETIONS, topic_id, None));
+            draft.push(Table::RemoteDeletions.record(topic_id, None));
         }
     }
 }

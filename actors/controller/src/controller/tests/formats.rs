@@ -1,14 +1,15 @@
 //! The metadata of format 15. It stands for clusters in production: if this test fails, keep the fixture.
 
-use odeon_metadata::{MetadataImage, OPERATIONS_VERSION_FEATURE};
+use odeon_metadata::{ConfigResourceType, MetadataImage, OPERATIONS_VERSION_FEATURE};
 use odeon_model::Uuid;
 use odeon_model::goal::{Goal, PendingGoal};
+use odeon_schema::metadata::ConfigRecord;
 
-use crate::balancer_moves::entry;
 use crate::controller::recovery_times;
 use crate::goals::{self, Terms};
 
-const FORMAT_15: [(&str, &str, &str); 10] = [
+const FORMAT_15: [(&str, &str, &str); 11] = [
+    ("odeon:registry", "forgotten.ids", "event"),
     ("odeon:recoveries", "1767225600000", "cluster-id"),
     ("odeon:goals", "decommission:4", "1000"),
     ("odeon:goals", "drain:2", "cancelled"),
@@ -25,10 +26,18 @@ const FORMAT_15: [(&str, &str, &str); 10] = [
 fn the_goals_moves_and_recoveries_of_format_15_are_read() {
     let mut image = MetadataImage::new("cluster-id");
     for (resource, key, value) in FORMAT_15 {
-        image.apply(&entry(resource, key.to_owned(), Some(value.to_owned())).into());
+        let record = ConfigRecord {
+            resource_type: ConfigResourceType::Topic.code(),
+            resource_name: resource.to_owned(),
+            name: key.to_owned(),
+            value: Some(value.to_owned()),
+            ..Default::default()
+        };
+        image.apply(&record.into());
     }
     assert_eq!(OPERATIONS_VERSION_FEATURE, "odeon.operations.version");
     assert_eq!(recovery_times(&image), [1_767_225_600_000]);
+    assert_eq!(crate::schemas_topic::forgotten_ids(&image).as_deref(), Some("event"));
     let pending = [
         (Goal::Decommission(4), Some(1000)),
         (Goal::Drain(3), None),
