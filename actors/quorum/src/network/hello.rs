@@ -9,7 +9,8 @@ use super::wire::{Answer, Inquiry, Message, Reply, Standing, decode, encode};
 use super::{CallFuture, Handler, Peers};
 use crate::bootstrap::Presence;
 
-/// The rejection of a node that has an intact metadata log and has not opened it yet.
+/// The rejection of a node that has an intact metadata log and has not opened it yet. Other nodes recognize
+/// this text, so it must not change.
 const LOADING: &str = "this node is loading its partition logs";
 
 /// Makes restarted voters wait longer for this node, until a quorum takes over `peers`.
@@ -96,4 +97,15 @@ fn hello_handler(hello: impl Fn() -> Reply + Send + Sync + 'static) -> Handler {
         // Encoding a reply cannot fail, and the caller would reject an empty one.
         Box::pin(std::future::ready(encode(&reply).unwrap_or_default()))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reply_of_a_loading_node_keeps_its_released_bytes() {
+        let sent = b"\x81\xa7Refused\xd9\x27this node is loading its partition logs";
+        assert_eq!(encode(&Reply::Refused(LOADING.into())).unwrap(), &sent[..]);
+    }
 }

@@ -125,15 +125,7 @@ impl Decisions {
         for (name, level) in image.features() {
             let levels = levels_of(&request.features, name);
             if !levels.contains(&level) {
-                let (min, max) = levels.into_inner();
-                let hint = match name[..] == *odeon_metadata::TIERING_VERSION_FEATURE {
-                    true => " Configure the cluster's remote store on this broker.",
-                    false => "",
-                };
-                let message = format!(
-                    "The cluster uses level {level} of {name}, but the broker supports {min} to {max}.{hint}"
-                );
-                return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+                return Err(Refusal::unsupported_level(name, level, levels));
             }
         }
         Ok(())

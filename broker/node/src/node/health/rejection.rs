@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use odeon_actors::controller::Refusal;
 use odeon_mesh::{Incarnation, incarnation_of};
-use odeon_metadata::{MetadataImage, TIERING_VERSION_FEATURE};
+use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, NodeId};
 
 /// Whether the controller gives the same response until an operator changes something.
@@ -22,7 +22,7 @@ pub(super) fn describe(rejection: &Refusal) -> String {
     let reason = rejection.message.as_deref();
     let reason = reason.unwrap_or(rejection.code.message());
     let advice = match rejection.code {
-        ErrorCode::UnsupportedVersion if reason.contains(TIERING_VERSION_FEATURE) => {
+        _ if rejection.is_for_missing_store() => {
             " Use --tiered-storage DIR, or remote.log.storage.system.enable=true with the rsm.config.* settings."
         }
         ErrorCode::UnsupportedVersion => " Run a release of Odeon that supports this level.",
