@@ -11,6 +11,8 @@ mod sink;
 mod source;
 
 pub use context::TaskContext;
+#[doc(hidden)]
+pub use error::DatabaseCause;
 pub use error::{ConnectError, Result};
 pub(crate) use log::SinkRequest;
 pub use log::{Bookmark, LogState, OffsetKeys};

@@ -57,7 +57,7 @@ pub use access::Access;
 #[doc(hidden)]
 pub use access::secrets::Secrets;
 #[doc(hidden)]
-pub use api::{Bookmark, LogState, Obstacle, OffsetKeys, Unwritable, copies};
+pub use api::{Bookmark, DatabaseCause, LogState, Obstacle, OffsetKeys, Unwritable, copies};
 pub use api::{
     ConnectError, Offsets, Position, Reply, Result, Signal, Sink, SinkMessage, SinkRecord, Source,
     SourceBatch, SourceMessage, TaskContext,

@@ -19,18 +19,38 @@ pub type Result<T, E = ConnectError> = std::result::Result<T, E>;
 pub struct ConnectError {
     message: String,
     is_fatal: bool,
+    cause: Option<DatabaseCause>,
     pub(crate) misfit: Option<Misfit>,
+}
+
+/// What the bundled database connectors decide by, when a call has failed.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DatabaseCause {
+    /// PostgreSQL has responded with this SQLSTATE.
+    SqlState([u8; 5]),
+    /// MySQL or MariaDB has responded with this error code.
+    MySql(u16),
+    /// The connection cannot use TLS as it is configured.
+    Tls,
+}
+
+impl DatabaseCause {
+    /// Returns `None` unless `code` has the length of a SQLSTATE.
+    pub fn of_sql_state(code: &str) -> Option<Self> {
+        code.as_bytes().try_into().ok().map(Self::SqlState)
+    }
 }
 
 impl ConnectError {
     /// An error that may pass. The task restarts with backoff from its last committed position.
     pub fn retriable(message: impl fmt::Display) -> Self {
-        Self { message: message.to_string(), is_fatal: false, misfit: None }
+        Self { message: message.to_string(), is_fatal: false, cause: None, misfit: None }
     }
 
     /// An error that needs an operator. The task stays `FAILED` until it is restarted or reconfigured.
     pub fn fatal(message: impl fmt::Display) -> Self {
-        Self { message: message.to_string(), is_fatal: true, misfit: None }
+        Self { is_fatal: true, ..Self::retriable(message) }
     }
 
     /// Converts a boxed error, as in `.map_err(ConnectError::boxed)?`. It is retriable unless it holds a fatal
@@ -43,6 +63,40 @@ impl ConnectError {
     /// Whether the task stays failed.
     pub fn is_fatal(&self) -> bool {
         self.is_fatal
+    }
+
+    /// Attaches the cause by which callers decide.
+    #[doc(hidden)]
+    pub fn with_database_cause(self, cause: impl Into<Option<DatabaseCause>>) -> Self {
+        Self { cause: cause.into(), ..self }
+    }
+
+    /// The attached cause.
+    #[doc(hidden)]
+    pub fn database_cause(&self) -> Option<DatabaseCause> {
+        self.cause
+    }
+
+    /// The SQLSTATE, if the attached cause is a response of PostgreSQL.
+    #[doc(hidden)]
+    pub fn sql_state(&self) -> Option<&str> {
+        match &self.cause {
+            Some(DatabaseCause::SqlState(code)) => str::from_utf8(code).ok(),
+            _ => None,
+        }
+    }
+
+    /// Puts what was being done before the message. The error keeps its cause, and stays retriable or fatal.
+    #[doc(hidden)]
+    pub fn in_context(&self, context: impl fmt::Display) -> Self {
+        let message = format!("{context}: {self}");
+        Self { message, is_fatal: self.is_fatal, cause: self.cause, misfit: None }
+    }
+
+    /// Makes the error retriable. It keeps its cause.
+    #[doc(hidden)]
+    pub fn into_retriable(self) -> Self {
+        Self { is_fatal: false, ..self }
     }
 }
 
@@ -93,5 +147,15 @@ mod tests {
     fn a_boxed_error_is_retriable_unless_it_holds_a_fatal_one() {
         assert_eq!(ConnectError::boxed("no"), ConnectError::retriable("no"));
         assert!(ConnectError::boxed(ConnectError::fatal("no")).is_fatal());
+    }
+
+    #[test]
+    fn a_cause_outlasts_a_context_and_is_never_read_from_the_message() {
+        let cause = DatabaseCause::of_sql_state("42501");
+        let error = ConnectError::fatal("denied").with_database_cause(cause).in_context("login");
+        assert_eq!((error.to_string().as_str(), error.is_fatal()), ("login: denied", true));
+        let error = error.into_retriable();
+        assert_eq!((error.sql_state(), error.is_fatal()), (Some("42501"), false));
+        assert_eq!(ConnectError::fatal("denied (SQLSTATE 42501)").sql_state(), None);
     }
 }

@@ -7,7 +7,7 @@ mod patterns;
 mod source;
 mod target;
 
-use odeon_connect::{ConfigError, ConnectError, Password, Result, TaskContext};
+use odeon_connect::{ConfigError, ConnectError, DatabaseCause, Password, Result, TaskContext};
 use odeon_connect_cdc::Flavor;
 use odeon_connect_sql::capture;
 use odeon_connect_sql::direct::Connection;
@@ -36,7 +36,7 @@ pub(crate) async fn connect(
     let (location, parameters) = url.split_at(url.find('?').unwrap_or(url.len()));
     let catalog =
         format!("{}information_schema{parameters}", location.trim_end_matches(|c| c != '/'));
-    if error.to_string().ends_with("(error 1044)")
+    if error.database_cause() == Some(DatabaseCause::MySql(1044))
         && let Ok((Flavor::MySql | Flavor::MariaDb, home)) = capture::home(url)
         && let Ok(mut database) = Box::pin(Connection::open(&catalog, user, password, task)).await
         && let Ok(grants) = grants::Grants::read(&mut database).await

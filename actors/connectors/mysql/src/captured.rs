@@ -9,7 +9,6 @@ use odeon_connect_cdc::{self as cdc, Emitter, Losses, SnapshotMark};
 use crate::capture::Capture;
 use crate::cell::Cell;
 use crate::columns::{Converter, Input};
-use crate::connection::in_context;
 use crate::table::{Literal, Table, TableName};
 
 #[derive(Debug)]
@@ -87,7 +86,7 @@ impl CapturedTable {
                 .as_ref()
                 .map_or(Ok(Value::Null), |one| one.convert(cell, input, &mut loss));
             values.push(value.map_err(|error| {
-                in_context(format_args!("column {}.{name}", self.events.name()), &error)
+                error.in_context(format_args!("column {}.{name}", self.events.name()))
             })?);
             if let Some(loss) = loss {
                 self.losses.count(loss, self.events.name(), name);

@@ -1,11 +1,10 @@
 //! Connections to MySQL and MariaDB, for this crate and for other connectors.
 
-use std::fmt;
 use std::time::Duration;
 
 use mysql_async::{ClientIdentity, Conn, DriverError, Error, IoError, OptsBuilder, SslOpts};
 use odeon_connect::tls::{TlsOptions, Verification, rustls};
-use odeon_connect::{ConnectError, Password, Result, TaskContext};
+use odeon_connect::{ConnectError, DatabaseCause, Password, Result, TaskContext};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -101,7 +100,7 @@ impl Settings {
         let timed_out = || Err(ConnectError::retriable(format!("no response within {limit:?}")));
         let result = task.within(limit, Box::pin(connecting)).await;
         let context = format_args!("failed to connect to MySQL at {}:{}", self.host, self.port);
-        (result.unwrap_or_else(timed_out)).map_err(|error| in_context(context, &error))
+        (result.unwrap_or_else(timed_out)).map_err(|error| error.in_context(context))
     }
 
     fn ssl_options(&self) -> SslOpts {
@@ -176,6 +175,7 @@ pub(crate) fn io_error(error: &std::io::Error) -> ConnectError {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(_)) => {
             ConnectError::fatal(format!("the server's TLS certificate is rejected: {error}"))
+                .with_database_cause(DatabaseCause::Tls)
         }
         _ if error.kind() == std::io::ErrorKind::UnexpectedEof => {
             ConnectError::retriable("the server closed the connection")
@@ -202,17 +202,9 @@ pub(crate) fn server_error(code: u16, message: &str) -> ConnectError {
         | 1412 | 1615
     );
     let message = format!("{message} (error {code})");
-    match is_retriable {
+    let error = match is_retriable {
         true => ConnectError::retriable(message),
         false => ConnectError::fatal(message),
-    }
-}
-
-/// Puts `context` before the error's message.
-pub(crate) fn in_context(context: impl fmt::Display, error: &ConnectError) -> ConnectError {
-    let message = format!("{context}: {error}");
-    match error.is_fatal() {
-        true => ConnectError::fatal(message),
-        false => ConnectError::retriable(message),
-    }
+    };
+    error.with_database_cause(DatabaseCause::MySql(code))
 }

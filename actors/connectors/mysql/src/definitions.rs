@@ -12,7 +12,6 @@ use odeon_connect::{Position, Result, SourceBatch, json};
 use odeon_connect_cdc::stored;
 use serde_json::Value as Json;
 
-use crate::connection::in_context;
 use crate::ddl::{Alteration, Definition, RowMovement, Statement};
 use crate::position::BinlogPosition;
 use crate::table::{Table, TableName};
@@ -118,7 +117,7 @@ impl Definitions {
             {
                 let loaded = definitions.load_one(database, partition["table"].as_str(), offset);
                 loaded.map_err(|error| {
-                    in_context(format_args!("source partition {partition}"), &error)
+                    error.in_context(format_args!("source partition {partition}"))
                 })?;
             }
         }

@@ -1,6 +1,6 @@
 //! What the connector needs from the server and the account, each with what provides it.
 
-use odeon_connect::{ConfigError, ConnectError, Result, TaskContext};
+use odeon_connect::{ConfigError, ConnectError, DatabaseCause, Result, TaskContext};
 use odeon_connect_cdc::SnapshotMode;
 
 use crate::binlog::dump::Dump;
@@ -53,13 +53,15 @@ pub(crate) fn of_settings(server: &Server, options: &Options) -> Vec<ConfigError
 pub(crate) async fn check(options: &Options, task: &TaskContext) -> Vec<ConfigError> {
     let mut problems = Vec::new();
     if let Err(error) = collect(options, task, &mut problems).await {
-        let message = error.to_string();
-        let key = match message.as_str() {
-            denied if denied.contains("Access denied") => "database.password",
-            tls if tls.contains("TLS") => "database.ssl.mode",
+        let key = match error.database_cause() {
+            // A denied login, database or privilege, or a locked account.
+            Some(DatabaseCause::MySql(1044 | 1045 | 1227 | 1698 | 3118 | 3955 | 4151)) => {
+                "database.password"
+            }
+            Some(DatabaseCause::Tls) => "database.ssl.mode",
             _ => HOST,
         };
-        problems.push(ConfigError::new(key, message));
+        problems.push(ConfigError::new(key, error.to_string()));
     }
     problems
 }

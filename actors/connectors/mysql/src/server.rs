@@ -8,7 +8,6 @@ use odeon_connect_cdc::Problems;
 
 use crate::charset::Charsets;
 use crate::config::Options;
-use crate::connection::in_context;
 use crate::ddl::{self, Definition, Session, Statement};
 use crate::gtid::{Gtid, GtidSet};
 use crate::position::BinlogPosition;
@@ -305,7 +304,7 @@ impl Server {
         problems.set_wait(Some(wait.clone()));
         let result = query.await;
         problems.set_wait(None);
-        result.map_err(|failure| Failure { error: in_context(wait, &failure.error), ..failure })
+        result.map_err(|failure| Failure { error: failure.error.in_context(wait), ..failure })
     }
 
     /// A table's current definition, or `None` if there is no such table.

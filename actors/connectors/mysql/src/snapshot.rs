@@ -17,7 +17,6 @@ use odeon_connect_cdc::{Change, SnapshotMark, SnapshotMarker, SnapshotMode, Snap
 
 use crate::capture::Capture;
 use crate::captured::Origin;
-use crate::connection::in_context;
 use crate::position::{BinlogPosition, Checkpoint};
 use crate::protocol::{Client, DEFAULT_TIMEOUT, Failure, LONG_TIMEOUT};
 use crate::server::{Catalog, Server};
@@ -165,7 +164,7 @@ impl Copy<'_> {
         created: Option<&str>,
     ) -> Result<()> {
         let context = |failure: Failure| {
-            in_context(format_args!("failed to read the table {name}"), &failure.error)
+            failure.error.in_context(format_args!("failed to read the table {name}"))
         };
         self.report(&name.to_string());
         client.query("SAVEPOINT before_table").await?;

@@ -23,7 +23,6 @@ use crate::capture::Capture;
 use crate::captured::Origin;
 use crate::cell::MICROS;
 use crate::config::FailureMode;
-use crate::connection::in_context;
 use crate::lookahead::Lookahead;
 use crate::position::Checkpoint;
 use crate::protocol::Client;
@@ -88,10 +87,9 @@ pub(crate) async fn follow(
                 stream.flush().await?;
             }
             let Origin { file, offset, .. } = &stream.origin;
-            return Err(in_context(
-                format_args!("failed to read the binlog at {file}:{offset}"),
-                &error,
-            ));
+            return Err(
+                error.in_context(format_args!("failed to read the binlog at {file}:{offset}"))
+            );
         }
         event = dump.next().await.map_err(|failure| {
             let error = match failure.code {
@@ -99,10 +97,10 @@ pub(crate) async fn follow(
                 Some(BINLOG_UNAVAILABLE) => ConnectError::retriable(failure.error),
                 _ => failure.error,
             };
-            in_context(
-                format_args!("failed to read the binlog after {}", stream.tracker.position()),
-                &error,
-            )
+            error.in_context(format_args!(
+                "failed to read the binlog after {}",
+                stream.tracker.position()
+            ))
         })?;
     }
 }

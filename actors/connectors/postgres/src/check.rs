@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use odeon_connect::{ConfigError, ConnectError, Result, TaskContext};
+use odeon_connect::{ConfigError, ConnectError, DatabaseCause, Result, TaskContext};
 use odeon_connect_cdc::SnapshotMode;
 
 use crate::catalog::{self, Server, TableInfo};
 use crate::config::Options;
-use crate::connection::{has_code, quote};
+use crate::connection::quote;
 use crate::layout::Layout;
 use crate::publication;
 use crate::session::{Mode, Session};
@@ -72,7 +72,7 @@ async fn collect(
     if options.streams() {
         match connect(Mode::Replication).await {
             Ok(replication) => replication.close().await,
-            Err(error) if has_code(&error, "42501") => {
+            Err(error) if error.sql_state() == Some("42501") => {
                 let statement = match server.is_rds {
                     true => format!("GRANT rds_replication TO {user}"),
                     false => format!("ALTER ROLE {user} REPLICATION"),
@@ -126,14 +126,12 @@ pub(crate) fn grant(options: &Options, tables: &[&TableInfo]) -> String {
 
 /// Files an error under the key that most likely causes it.
 fn connection_error(error: &ConnectError) -> ConfigError {
-    let message = error.to_string();
-    let causes = [
-        ("SQLSTATE 28P01", "database.password"),
-        ("SQLSTATE 28000", "database.user"),
-        ("SQLSTATE 42501", "database.user"),
-        ("SQLSTATE 3D000", "database.dbname"),
-        ("TLS", "database.sslmode"),
-    ];
-    let cause = causes.into_iter().find(|(sign, _)| message.contains(sign));
-    ConfigError::new(cause.map_or("database.hostname", |(_, key)| key), message)
+    let key = match error.sql_state() {
+        Some("28P01") => "database.password",
+        Some("28000" | "42501") => "database.user",
+        Some("3D000") => "database.dbname",
+        _ if error.database_cause() == Some(DatabaseCause::Tls) => "database.sslmode",
+        _ => "database.hostname",
+    };
+    ConfigError::new(key, error.to_string())
 }

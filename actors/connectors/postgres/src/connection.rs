@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_connect::tls::{TlsOptions, Verification, rustls};
-use odeon_connect::{ConnectError, Password, Result, TaskContext};
+use odeon_connect::{ConnectError, DatabaseCause, Password, Result, TaskContext};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use socket2::{SockRef, TcpKeepalive};
@@ -98,7 +98,7 @@ impl Settings {
     }
 
     pub(crate) fn tls_config(&self) -> Result<Arc<rustls::ClientConfig>> {
-        self.tls.shared_client_config().map_err(ConnectError::fatal)
+        self.tls.shared_client_config().map_err(tls_error)
     }
 
     /// Opens the socket and runs `log_in` on it within the timeout. An error names the server.
@@ -120,7 +120,7 @@ impl Settings {
         let (host, port) = (&self.host, self.port);
         let result = result.unwrap_or_else(|| Err(timed_out()));
         result.map_err(|error| {
-            context(&format!("failed to connect to PostgreSQL at {host}:{port}"), &error)
+            error.in_context(format_args!("failed to connect to PostgreSQL at {host}:{port}"))
         })
     }
 }
@@ -162,7 +162,7 @@ pub fn classify(error: &tokio_postgres::Error) -> ConnectError {
     }
     let cause = std::error::Error::source(error);
     match cause.map(|cause| (cause, cause.downcast_ref())) {
-        Some((_, Some(cause))) => context(&error.to_string(), &io_error(cause)),
+        Some((_, Some(cause))) => io_error(cause).in_context(error),
         Some((cause, None)) => ConnectError::fatal(format!("{error}: {cause}")),
         None => ConnectError::retriable(error),
     }
@@ -177,7 +177,7 @@ pub fn quote(identifier: &str) -> String {
 pub(crate) fn server_error(code: &str, message: &str, hint: Option<&str>) -> ConnectError {
     let hint = hint.map_or_else(String::new, |hint| format!(" {hint}"));
     let text = format!("{message} (SQLSTATE {code}){hint}");
-    match (code, code.get(..2).unwrap_or_default()) {
+    let error = match (code, code.get(..2).unwrap_or_default()) {
         // A WAL segment that was removed.
         ("58P01", _) => ConnectError::fatal(text),
         // A read-only server during a failover, an object in use, and timeouts of transactions and locks.
@@ -185,32 +185,19 @@ pub(crate) fn server_error(code: &str, message: &str, hint: Option<&str>) -> Con
         // Connections, rolled-back transactions, resources, shutdowns and cancellations, I/O, internal errors.
         (_, "08" | "40" | "53" | "57" | "58" | "XX") => ConnectError::retriable(text),
         _ => ConnectError::fatal(text),
-    }
+    };
+    error.with_database_cause(DatabaseCause::of_sql_state(code))
 }
 
-/// Whether an error came from [`server_error`] with this SQLSTATE.
-pub(crate) fn has_code(error: &ConnectError, code: &str) -> bool {
-    error.to_string().contains(&format!("(SQLSTATE {code})"))
-}
-
-/// The SQLSTATE of an error that came from [`server_error`].
-pub(crate) fn code(error: &ConnectError) -> Option<String> {
-    Some(error.to_string().rsplit_once("(SQLSTATE ")?.1.get(..5)?.to_owned())
+pub(crate) fn tls_error(message: impl std::fmt::Display) -> ConnectError {
+    ConnectError::fatal(message).with_database_cause(DatabaseCause::Tls)
 }
 
 pub(crate) fn io_error(error: &std::io::Error) -> ConnectError {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_)) => {
-            ConnectError::fatal(format!("the TLS handshake failed: {error}"))
+            tls_error(format!("the TLS handshake failed: {error}"))
         }
         _ => ConnectError::retriable(error),
-    }
-}
-
-/// Puts what was being done before an error, which stays retriable or fatal.
-pub(crate) fn context(action: &str, error: &ConnectError) -> ConnectError {
-    match error.is_fatal() {
-        true => ConnectError::fatal(format!("{action}: {error}")),
-        false => ConnectError::retriable(format!("{action}: {error}")),
     }
 }

@@ -10,7 +10,7 @@ use odeon_connect_cdc::copy::passes::Passes;
 use postgres_protocol::escape::escape_literal;
 
 use crate::config::Config;
-use crate::connection::{has_code, quote};
+use crate::connection::quote;
 use crate::publication::Publication;
 use crate::session::{Mode, Session};
 use crate::slot;
@@ -82,7 +82,7 @@ pub async fn release(properties: &Properties, task: &TaskContext) -> Result<()> 
             .await
         {
             // Another role owns it, or the server is a standby.
-            Err(error) if has_code(&error, "42501") || has_code(&error, "25006") => {
+            Err(error) if matches!(error.sql_state(), Some("42501" | "25006")) => {
                 session.drain().await?
             }
             dropped => drop(dropped?),

@@ -5,7 +5,6 @@
 
 use odeon_connect::{ConnectError, Result};
 
-use crate::connection::has_code;
 use crate::position::Lsn;
 use crate::session::Session;
 
@@ -34,7 +33,7 @@ impl History {
         }
         let file = match session.query(&format!("TIMELINE_HISTORY {id}")).await {
             // A server that was restored without the file knows only its present timeline.
-            Err(error) if has_code(&error, "58P01") => {
+            Err(error) if error.sql_state() == Some("58P01") => {
                 session.drain().await?;
                 None
             }

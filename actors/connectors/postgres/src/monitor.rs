@@ -11,7 +11,6 @@ use odeon_connect_cdc::ChunkRequest;
 use postgres_protocol::escape::escape_literal;
 
 use crate::chunks::{self, Chunks};
-use crate::connection::code;
 use crate::layout::Layout;
 use crate::position::Lsn;
 use crate::reader::Reader;
@@ -109,10 +108,7 @@ impl Monitor {
             }
             // DDL holds a lock, or has just dropped a table or the publication. A chunk's own errors were reported.
             Err(error)
-                if matches!(
-                    code(&error).as_deref(),
-                    Some("55P03" | "XX000" | "42P01" | "42704")
-                ) =>
+                if matches!(error.sql_state(), Some("55P03" | "XX000" | "42P01" | "42704")) =>
             {
                 reader.incremental.postpone(&error.to_string());
                 (self.next_check, self.next_chunk) =
@@ -261,7 +257,7 @@ impl Monitor {
         request: &ChunkRequest,
         error: ConnectError,
     ) -> Result<()> {
-        let code = code(&error);
+        let code = error.sql_state();
         if code.is_none() && !reader.tolerates(&error) {
             return Err(error);
         }
@@ -270,7 +266,7 @@ impl Monitor {
             passes.fail(&request.table, &error.to_string());
             return Ok(());
         }
-        match code.as_deref() {
+        match code {
             Some("55P03") => {
                 session.query("ROLLBACK AND CHAIN").await?;
                 let tables = Vec::from_iter(

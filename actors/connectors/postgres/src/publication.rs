@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::catalog::{Server, TableInfo, TableName, captured_as, list};
 use crate::config::{Autocreate, Options};
-use crate::connection::{has_code, quote};
+use crate::connection::quote;
 use crate::session::Session;
 
 /// From this version on, generated columns can be published, and a replica identity may have only those that are.
@@ -259,7 +259,7 @@ impl Publication {
 
 /// Whether a statement failed because a table was dropped or renamed, or another connector was faster.
 pub(crate) fn is_outdated(error: &ConnectError) -> bool {
-    ["42704", "42710", "23505", "42P01", "3F000"].iter().any(|code| has_code(error, code))
+    matches!(error.sql_state(), Some("42704" | "42710" | "23505" | "42P01" | "3F000"))
 }
 
 /// Whether the user can publish a table with rows, without harm to the application.

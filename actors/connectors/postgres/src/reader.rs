@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use crate::catalog::{self, ColumnInfo, Server, TableName, TypeInfo};
 use crate::config::Options;
-use crate::connection::{code, context, quote};
+use crate::connection::quote;
 use crate::history::History;
 use crate::inventory::Inventory;
 use crate::layout::Layout;
@@ -234,7 +234,7 @@ impl Reader {
 
     /// Whether the task continues without a table whose columns or values cause this error.
     pub(crate) fn tolerates(&self, error: &ConnectError) -> bool {
-        !self.options.is_strict && error.is_fatal() && code(error).is_none()
+        !self.options.is_strict && error.is_fatal() && error.sql_state().is_none()
     }
 
     /// Whether the task skips and reports a row whose values cause this error.
@@ -565,8 +565,8 @@ impl Reader {
         let Err(error) = session.query(&statement).await else {
             return Ok(());
         };
-        let error = context("failed to set up the publication", &error);
-        Err(if publication::is_outdated(&error) { ConnectError::retriable(error) } else { error })
+        let error = error.in_context("failed to set up the publication");
+        Err(if publication::is_outdated(&error) { error.into_retriable() } else { error })
     }
 
     /// Returns where streaming starts. With `takes_snapshot`, the session is left in a transaction that sees exactly

@@ -9,7 +9,7 @@ use postgres_protocol::escape::escape_literal;
 use serde::Deserialize;
 
 use crate::catalog::{self, ColumnInfo, KEY_INDEX, TableInfo, TableName, VERSION};
-use crate::connection::{has_code, quote};
+use crate::connection::quote;
 use crate::layout::Layout;
 use crate::pgoutput::Cell;
 use crate::reader::Reader;
@@ -240,7 +240,7 @@ pub(crate) async fn lock(
     let only = if from.oid == oid && !table.is_partitioned { "ONLY" } else { "" };
     // A query takes the lock with a privilege on any column; `LOCK` needs one on the whole table.
     match session.query(&format!("SELECT FROM {only} {name} LIMIT 0")).await {
-        Err(error) if has_code(&error, "42P01") || has_code(&error, "3F000") => {
+        Err(error) if matches!(error.sql_state(), Some("42P01" | "3F000")) => {
             session.drain().await?;
             return Ok(None);
         }

@@ -79,8 +79,8 @@ impl Session {
             };
             // The server may reject a login only for a time, as while a password is rotated.
             let key = match login::log_in(&mut session, settings, mode, application).await {
-                Err(error) if connection::code(&error).is_some() => {
-                    return Err(ConnectError::retriable(error));
+                Err(error) if error.sql_state().is_some() => {
+                    return Err(error.into_retriable());
                 }
                 key => key?,
             };
@@ -254,5 +254,5 @@ pub(crate) fn silent(limit: Duration) -> ConnectError {
 }
 
 fn lost(error: &std::io::Error) -> ConnectError {
-    connection::context("the connection to PostgreSQL failed", &connection::io_error(error))
+    connection::io_error(error).in_context("the connection to PostgreSQL failed")
 }

@@ -7,7 +7,7 @@ use postgres_protocol::escape::escape_literal;
 use serde::Deserialize;
 
 use crate::config::Options;
-use crate::connection::{context, quote};
+use crate::connection::quote;
 use crate::history::History;
 use crate::position::{Lsn, Position};
 use crate::session::Session;
@@ -193,7 +193,8 @@ pub(crate) async fn remove(session: &mut Session, name: &str) -> Result<()> {
 
 async fn run_create(session: &mut Session, name: &str, how: &str) -> Result<Lsn> {
     let rows = session.query(&format!("CREATE_REPLICATION_SLOT {} {how}", quote(name))).await;
-    let rows = rows
-        .map_err(|error| context(&format!("failed to create replication slot {name}"), &error))?;
+    let rows = rows.map_err(|error| {
+        error.in_context(format_args!("failed to create replication slot {name}"))
+    })?;
     Lsn::try_from(rows.into_iter().flatten().nth(1).unwrap_or_default())
 }

@@ -7,11 +7,10 @@
 use std::sync::Arc;
 
 use odeon_connect::data::Text;
-use odeon_connect::{Result, Value};
+use odeon_connect::{ConnectError, Result, Value};
 use odeon_connect_cdc::{Change, SnapshotMark, SnapshotMarker, SnapshotPosition, Table};
 
 use crate::catalog::TableInfo;
-use crate::connection::context;
 use crate::inventory::Entry;
 use crate::layout::Layout;
 use crate::pgoutput::{self, Cell};
@@ -125,8 +124,9 @@ impl Snapshot<'_> {
                 ..SnapshotPosition::default()
             };
             self.show_progress(&position, number);
-            let failed =
-                |error| context(&format!("the snapshot of table {} failed", table.name), &error);
+            let failed = |error: ConnectError| {
+                error.in_context(format_args!("the snapshot of table {} failed", table.name))
+            };
             // This releases the last table, so that DDL does not wait for the whole snapshot.
             session.query("ROLLBACK TO unlocked").await?;
             if scan::lock(session, &layout, table).await.map_err(failed)?.is_none() {

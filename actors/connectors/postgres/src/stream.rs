@@ -11,7 +11,7 @@ use odeon_connect_cdc::{Change, Events, Incremental, SnapshotMark, TableId};
 
 use crate::ambiguity::Effect;
 use crate::config::Options;
-use crate::connection::{context, quote};
+use crate::connection::quote;
 use crate::history::History;
 use crate::inventory::State;
 use crate::layout::Layout;
@@ -128,7 +128,7 @@ impl Stream {
             return Err(ConnectError::retriable(cause));
         }
         self.reader.history = Some(history);
-        started.map_err(|error| context("failed to start replication", &error))?;
+        started.map_err(|error| error.in_context("failed to start replication"))?;
         let connector = self.reader.task.connector();
         self.confirmed = slot.and_then(|slot| slot.confirmed).unwrap_or_default();
         if self.confirmed > position.furthest() {
@@ -236,7 +236,7 @@ impl Stream {
         {
             let mut catalog = self.reader.take_session().await?;
             let result = catalog.query(&sql).await;
-            result.map_err(|error| context("heartbeat.action.query failed", &error))?;
+            result.map_err(|error| error.in_context("heartbeat.action.query failed"))?;
             self.reader.keep_session(catalog);
         }
         if self.reader.events.is_full() && now >= self.due.lag {

@@ -216,6 +216,15 @@ fn outages_are_retriable_and_mistakes_are_fatal() {
     assert_eq!(quote(r#"a"; b"#), r#""a""; b""#);
 }
 
+#[test]
+fn a_code_that_the_servers_message_quotes_is_not_the_errors_code() {
+    let quoted = "(SQLSTATE 42P01)";
+    let error = server_error("22P02", quoted, Some(quoted)).in_context("snapshot");
+    assert_eq!(error.sql_state(), Some("22P02"));
+    assert!(!crate::publication::is_outdated(&error));
+    assert!(crate::publication::is_outdated(&server_error("42P01", "", None)));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::ambiguity::stop_or_count;
 use crate::catalog::TableInfo;
-use crate::connection::{code, quote};
+use crate::connection::quote;
 use crate::inventory::State;
 use crate::layout::Layout;
 use crate::publication::{self, Publication, identity_problem, only};
@@ -77,12 +77,12 @@ pub(crate) async fn publish(
                 );
                 continue;
             };
-            let Some(code) = code(&error) else {
+            let Some(code) = error.sql_state() else {
                 return Err(error);
             };
             session.drain().await?;
             let failed = |cause: String| format!("the connector cannot run {statement}: {cause}");
-            let problem = match &*code {
+            let problem = match code {
                 // The next layout differs.
                 _ if publication::is_outdated(&error) => continue,
                 "55P03" => failed(locks::held(session, &[table.oid]).await?),

@@ -10,7 +10,6 @@ use odeon_connect::Result;
 use odeon_connect_cdc::Problems;
 use serde::{Deserialize, Serialize};
 
-use crate::connection::context;
 use crate::pgoutput::{self, Frame, Logical};
 use crate::position::Lsn;
 use crate::reader::Reader;
@@ -94,7 +93,7 @@ pub(crate) async fn matches(reader: &Reader, confirmed: Lsn, end: Lsn) -> Result
     session.timeout = stream::silence_limit(reader);
     let started =
         session.start_copy_both(&stream::command(&reader.options, comparison.start)).await;
-    started.map_err(|error| context("failed to start replication", &error))?;
+    started.map_err(|error| error.in_context("failed to start replication"))?;
     let is_same = compare(reader, &mut session, comparison).await?;
     reader.task.within(CLOSE_TIMEOUT, session.close_and_wait()).await;
     reader.task.set_progress("");

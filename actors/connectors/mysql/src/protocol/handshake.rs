@@ -4,7 +4,7 @@ use aws_lc_rs::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use aws_lc_rs::rsa::{OAEP_SHA1_MGF1SHA1, OaepPublicEncryptingKey, PublicEncryptingKey};
 use odeon_connect::tls::rustls::pki_types::pem::PemObject;
 use odeon_connect::tls::rustls::pki_types::{ServerName, SubjectPublicKeyInfoDer};
-use odeon_connect::{ConnectError, Password, Result};
+use odeon_connect::{ConnectError, DatabaseCause, Password, Result};
 use tokio_rustls::TlsConnector;
 
 use super::packets::Packets;
@@ -36,7 +36,7 @@ pub(super) async fn log_in(mut packets: Packets, settings: &Settings) -> Result<
         SslMode::Preferred => false,
         _ => {
             let message = "database.ssl.mode requires TLS, but the server does not offer it";
-            return Err(ConnectError::fatal(message));
+            return Err(ConnectError::fatal(message).with_database_cause(DatabaseCause::Tls));
         }
     };
     let mut response = (CAPABILITIES | if is_secure { SSL } else { 0 }).to_le_bytes().to_vec();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use odeon_connect::{ConnectError, Result, TaskContext};
+use odeon_connect::{ConnectError, DatabaseCause, Result, TaskContext};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::connection::io_error;
@@ -58,7 +58,8 @@ impl Packets {
     ) -> Result<Self> {
         // These bytes would later pass for bytes that came through TLS. A server sends them when its login times out.
         if !self.buffer.is_empty() {
-            return Err(ConnectError::retriable("data precedes the TLS handshake"));
+            let error = ConnectError::retriable("data precedes the TLS handshake");
+            return Err(error.with_database_cause(DatabaseCause::Tls));
         }
         let stream = Box::new(wrap(self.stream).await.map_err(|error| io_error(&error))?);
         Ok(Self { stream, ..self })

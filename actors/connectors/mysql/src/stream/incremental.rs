@@ -12,7 +12,6 @@ use odeon_connect_cdc::{Change, Chunk, ChunkRequest, SnapshotMark, TableId};
 
 use super::Stream;
 use crate::captured::CapturedTable;
-use crate::connection::in_context;
 use crate::position::BinlogPosition;
 use crate::protocol::{Client, Failure, LONG_TIMEOUT};
 use crate::server::Server;
@@ -103,7 +102,7 @@ impl Stream<'_> {
         }
         let read = Box::pin(self.request(&request, offset)).await;
         read.map_err(|error| {
-            in_context(format_args!("incremental snapshot of {}", request.table), &error)
+            error.in_context(format_args!("incremental snapshot of {}", request.table))
         })?;
         Ok(true)
     }

@@ -15,7 +15,6 @@ use crate::captured::CapturedTable;
 use crate::cell::Cell;
 use crate::columns::Input;
 use crate::config::FailureMode;
-use crate::connection::in_context;
 use crate::position::BinlogPosition;
 use crate::protocol::{Client, Failure};
 use crate::reader::{Reader, malformed};
@@ -73,8 +72,9 @@ impl Stream<'_> {
         name: &TableName,
         event: Reader<'_>,
     ) -> Result<Result<Arc<Decoder>, Undecodable>> {
-        let unsupported =
-            |error| Undecodable::Unsupported(in_context(format_args!("table {name}"), &error));
+        let unsupported = |error: ConnectError| {
+            Undecodable::Unsupported(error.in_context(format_args!("table {name}")))
+        };
         let server = &self.capture.server;
         let mut map = match TableMap::parse(event, &server.charsets, server.is_mariadb) {
             Ok(map) => map,
@@ -170,8 +170,7 @@ impl Stream<'_> {
             Some(Some(Ok(decoder))) => Arc::clone(decoder),
         };
         self.emit_rows(&decoder, raw).await.or_else(|error| {
-            let error =
-                in_context(format_args!("table {}", decoder.captured.events.name()), &error);
+            let error = error.in_context(format_args!("table {}", decoder.captured.events.name()));
             self.skip(
                 &TableName::new(&*decoder.captured.database, &*decoder.captured.table),
                 &error,

@@ -12,7 +12,7 @@ use tokio_postgres::config::SslMode;
 use tokio_rustls::TlsConnector;
 
 use super::{Mode, Session, Socket};
-use crate::connection::{Settings, io_error};
+use crate::connection::{Settings, io_error, tls_error};
 
 /// These override the settings of the server, the database and the role.
 const PARAMETERS: [(&str, &str); 12] = [
@@ -60,7 +60,7 @@ pub(super) async fn negotiate_tls(
         b'N' if mode == SslMode::Prefer => return Ok(Box::new(socket)),
         b'N' => {
             let message = "the server does not offer TLS, which database.sslmode requires";
-            return Err(ConnectError::fatal(message));
+            return Err(tls_error(message));
         }
         _ => {
             return Err(ConnectError::retriable("the server does not speak PostgreSQL's protocol"));
