@@ -2,6 +2,7 @@
 
 mod mysql;
 mod postgres;
+mod reason;
 
 use std::time::Duration;
 
@@ -13,12 +14,10 @@ use crate::dialect::{Dialect, Param};
 use crate::table::{Batching, Table, TableName};
 use crate::time;
 use crate::url::Endpoint;
+pub use reason::Reason;
 
 /// The least time that a statement gets. Many statements together may take longer than one call.
 pub(crate) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Precedes the number of the rejected parameter, from 1, at the end of a [`SqlError::Data`].
-pub(crate) const PARAMETER: &str = " in the parameter $";
 
 /// Follows the error of a foreign key.
 const FOREIGN_KEY_ADVICE: &str =
@@ -47,13 +46,13 @@ pub(crate) struct ServerTypes {
 #[derive(Debug)]
 pub enum SqlError {
     /// The database will never accept one of the values, or a name in DDL.
-    Data(String),
+    Data(Reason),
     /// A unique index has the value in another row.
-    Duplicate(String),
+    Duplicate(Reason),
     /// A table or column is not as the statement assumes.
-    Schema(String),
+    Schema(Reason),
     /// A deadlock or a serialization failure. The transaction can be repeated.
-    Contention(String),
+    Contention(Reason),
     /// One table cannot be used, as with a lock or a missing privilege. The session works after a rollback.
     Table(ConnectError),
     /// Any other failure, after which the session may be unusable.
@@ -76,6 +75,10 @@ impl From<SqlError> for ConnectError {
 }
 
 impl SqlError {
+    pub(crate) fn data(reason: impl Into<Reason>) -> Self {
+        Self::Data(reason.into())
+    }
+
     pub(crate) fn for_key(self, key: &str) -> ConfigError {
         ConfigError::new(key, ConnectError::from(self).to_string())
     }

@@ -6,11 +6,12 @@
 use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Params, QueryResult, TextProtocol, Value};
-use odeon_connect::{ConnectError, TaskContext};
+use odeon_connect::{ConnectError, DatabaseCause, TaskContext};
 use odeon_connect_mysql::connection::{self, Settings, SslMode};
 
 use super::{
-    FOREIGN_KEY_ADVICE, Privilege, ResultColumn, ResultType, SqlError, SqlResult, unique_keys,
+    FOREIGN_KEY_ADVICE, Privilege, Reason, ResultColumn, ResultType, SqlError, SqlResult,
+    unique_keys,
 };
 use crate::dialect::{Dialect, Param, quote_account};
 use crate::limit::Limit;
@@ -55,11 +56,11 @@ pub(super) fn error(error: mysql_async::Error) -> SqlError {
     let mysql_async::Error::Server(cause) = &error else {
         return SqlError::Other(connection::classify(&error));
     };
-    let message = format!("{} (error {})", cause.message, cause.code);
+    let reason = Reason::of_server(&cause.message, Some(DatabaseCause::MySql(cause.code)));
     match cause.code {
-        1213 => SqlError::Contention(message),
-        1062 | 1586 => SqlError::Duplicate(message),
-        1216 | 1217 | 1451 | 1452 => SqlError::Data(format!("{message}. {FOREIGN_KEY_ADVICE}")),
+        1213 => SqlError::Contention(reason),
+        1062 | 1586 => SqlError::Duplicate(reason),
+        1216 | 1217 | 1451 | 1452 => SqlError::Data(reason.with_advice(format!(". {FOREIGN_KEY_ADVICE}"))),
         // A lock, a missing privilege, or a table that is full or corrupt.
         1205 | 1044 | 1142 | 1143 | 1370 | 1114 | 1194 | 1195 => SqlError::Table(connection::classify(&error)),
         // A view or a trigger that does not work, or a row without a partition.
@@ -71,18 +72,18 @@ pub(super) fn error(error: mysql_async::Error) -> SqlError {
                 .into(),
         ),
         // A missing database, table or column, one that exists already, or a value for a generated column.
-        1049 | 1146 | 1054 | 1050 | 1060 | 3105 | 1906 => SqlError::Schema(message),
+        1049 | 1146 | 1054 | 1050 | 1060 | 3105 | 1906 => SqlError::Schema(reason),
         // Truncation, a missing value, invalid text, a check of a view or a table, too deep JSON.
         1265 | 1364 | 1366 | 1300 | 1369 | 3819 | 3988 | 3854 | 3157 | 1411 => {
-            SqlError::Data(message)
+            SqlError::Data(reason)
         }
         // DDL with an invalid name, default or type, or beyond the limits of a key or a row.
         1059 | 1067 | 1070 | 1071 | 1103 | 1117 | 1118 | 1166 | 1170 | 1425..=1427 | 3152 => {
-            SqlError::Data(message)
+            SqlError::Data(reason)
         }
         // A column cannot change its type, as when a foreign key or the partitioning has it.
-        1025 | 1063 | 1101 | 1659 | 1832 | 1833 | 3780 => SqlError::Schema(message),
-        _ if matches!(cause.state.get(..2), Some("22" | "23" | "45")) => SqlError::Data(message),
+        1025 | 1063 | 1101 | 1659 | 1832 | 1833 | 3780 => SqlError::Schema(reason),
+        _ if matches!(cause.state.get(..2), Some("22" | "23" | "45")) => SqlError::Data(reason),
         _ => SqlError::Other(connection::classify(&error)),
     }
 }

@@ -6,14 +6,14 @@ use std::pin::Pin;
 
 use bytes::BytesMut;
 use futures_util::{FutureExt, StreamExt};
-use odeon_connect::{ConnectError, TaskContext};
+use odeon_connect::{ConnectError, DatabaseCause, TaskContext};
 use odeon_connect_postgres::connection::{self, Settings, SslMode};
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow, SimpleQueryStream, Statement};
 
 use super::{
-    FOREIGN_KEY_ADVICE, PARAMETER, Privilege, ResultColumn, ResultType, STATEMENT_TIMEOUT,
-    SqlError, SqlResult, unique_keys,
+    FOREIGN_KEY_ADVICE, Privilege, Reason, ResultColumn, ResultType, STATEMENT_TIMEOUT, SqlError,
+    SqlResult, unique_keys,
 };
 use crate::dialect::{Dialect, Param};
 use crate::limit::Limit;
@@ -116,18 +116,18 @@ fn error(error: tokio_postgres::Error) -> SqlError {
     };
     // The error's detail would quote the whole row.
     let code = cause.code().code();
-    let message = format!("{} (SQLSTATE {code})", cause.message());
+    let reason = Reason::of_server(cause.message(), DatabaseCause::of_sql_state(code));
     // An error in parsing a parameter names only its number. Extensions give such errors any code.
     let context = cause.where_().and_then(|text| text.lines().last());
     if let Some((_, rest)) = context.and_then(|text| text.split_once("portal parameter $"))
         && (code.starts_with("22") || code.starts_with("23") || matches!(code, "42601" | "XX000"))
     {
-        let number = rest.split(' ').next().unwrap_or_default();
-        return SqlError::Data(format!("{message}{PARAMETER}{number}"));
+        let parameter = rest.split(' ').next().and_then(|number| number.parse().ok());
+        return SqlError::Data(Reason { parameter, ..reason });
     }
     match code {
-        "40001" | "40P01" => SqlError::Contention(message),
-        "23505" | "23P01" => SqlError::Duplicate(message),
+        "40001" | "40P01" => SqlError::Contention(reason),
+        "23505" | "23P01" => SqlError::Duplicate(reason),
         "23503" => {
             let names = [cause.schema(), cause.table(), cause.constraint()];
             let statement = match names.map(|name| name.map(connection::quote)) {
@@ -136,10 +136,10 @@ fn error(error: tokio_postgres::Error) -> SqlError {
                 }
                 _ => String::new(),
             };
-            SqlError::Data(format!("{message}. {FOREIGN_KEY_ADVICE}{statement}"))
+            SqlError::Data(reason.with_advice(format!(". {FOREIGN_KEY_ADVICE}{statement}")))
         }
         "42P01" | "42P07" | "42703" | "42804" | "42P10" | "428C9" | "3F000" => {
-            SqlError::Schema(message)
+            SqlError::Schema(reason)
         }
         // The detail of these routines names the view, trigger or policy that uses a column.
         "0A000"
@@ -150,15 +150,15 @@ fn error(error: tokio_postgres::Error) -> SqlError {
         {
             let remedy = "Drop that object, and create it again after the column has changed";
             let detail = cause.detail().map(|detail| format!(": {detail}. {remedy}"));
-            SqlError::Schema(format!("{message}{}", detail.unwrap_or_default()))
+            SqlError::Schema(reason.with_advice(detail.unwrap_or_default()))
         }
         // A column cannot change its type, as when a view, an index or a partition key has it.
-        "0A000" | "42704" | "42P16" | "42846" => SqlError::Schema(message),
+        "0A000" | "42704" | "42P16" | "42846" => SqlError::Schema(reason),
         // A key twice in one upsert, a view's check, a column name that is taken, a trigger's exception, limits.
         "21000" | "44000" | "42701" | "P0001" | "54000" | "54001" | "54011" => {
-            SqlError::Data(message)
+            SqlError::Data(reason)
         }
-        _ if code.starts_with("22") || code.starts_with("23") => SqlError::Data(message),
+        _ if code.starts_with("22") || code.starts_with("23") => SqlError::Data(reason),
         // A statement's timeout, a missing privilege, a lock, or a view or a trigger that does not work.
         _ if code == "57014" || matches!(code.get(..2), Some("42" | "55" | "2F" | "P0")) => {
             SqlError::Table(connection::classify(&error))

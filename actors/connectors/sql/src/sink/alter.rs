@@ -6,7 +6,7 @@
 use std::pin::pin;
 
 use futures_util::future::{Either, select};
-use odeon_connect::{ConnectError, TaskContext};
+use odeon_connect::{ConnectError, DatabaseCause, TaskContext};
 
 use super::ddl::{Ddl, Modification, WITH_DEFAULT, created_as, needs_expression};
 use super::key_lengths::{self, Part};
@@ -22,6 +22,9 @@ const PLAIN_MODE: &str = "SET @odeon_mode = @@sql_mode, sql_quote_show_create = 
 const LOCK_NAME: &str = "LEFT(CONCAT('odeon.', ?), 64)";
 /// These give a statement six hours.
 const MAX_EXTENSIONS: u32 = 1440;
+/// MySQL has this one code for its own limit of 65535 bytes and for that of InnoDB.
+const ROW_TOO_LARGE: DatabaseCause = DatabaseCause::MySql(1118);
+const PRIVILEGE_MISSING: DatabaseCause = DatabaseCause::MySql(1227);
 
 /// `old` is the table for which `ddl` was planned, if it exists.
 pub(super) async fn run(
@@ -60,7 +63,7 @@ pub(super) async fn run(
 async fn execute(database: &mut Database, sql: &str) -> SqlResult<()> {
     match database.run(sql).await {
         Err(SqlError::Data(cause))
-            if cause.ends_with("(error 1118)") && !cause.contains("65535") =>
+            if cause.code == Some(ROW_TOO_LARGE) && !cause.message.contains("65535") =>
         {
             execute_wide(database, sql).await?;
         }
@@ -74,7 +77,7 @@ async fn execute(database: &mut Database, sql: &str) -> SqlResult<()> {
 /// mode, it rejects only the rows that are too large.
 async fn execute_wide(database: &mut Database, sql: &str) -> SqlResult<()> {
     match database.run("SET innodb_strict_mode = OFF").await {
-        Err(SqlError::Other(error)) if error.to_string().ends_with("(error 1227)") => {
+        Err(SqlError::Other(error)) if error.database_cause() == Some(PRIVILEGE_MISSING) => {
             let account = database.query("SELECT CURRENT_USER()", &[]).await?.concat().concat();
             return Err(SqlError::Table(ConnectError::fatal(format!(
                 "a table has too many columns for innodb_strict_mode, and the user lacks the privilege to turn it \
@@ -191,10 +194,9 @@ async fn alter_mysql(
     let lock = Param::text(&*old.name.table);
     let locked = database.query(&format!("SELECT GET_LOCK({LOCK_NAME}, 10)"), &[&lock]).await?;
     if locked.concat() != ["1"] {
-        return Err(SqlError::Contention(format!(
-            "another task is altering the table {}",
-            old.name
-        )));
+        return Err(SqlError::Contention(
+            format!("another task is altering the table {}", old.name).into(),
+        ));
     }
     database.run(PLAIN_MODE).await?;
     let altering = async {
@@ -216,7 +218,7 @@ async fn alter_mysql(
         };
         match execute(database, &statement(&changes)?).await {
             // The row has no room for longer strings, but the long types are stored outside it.
-            Err(SqlError::Data(cause)) if cause.ends_with("(error 1118)") => {
+            Err(SqlError::Data(cause)) if cause.code == Some(ROW_TOO_LARGE) => {
                 for wider in changes.iter_mut().filter_map(|change| change.wider.as_mut()) {
                     if wider.starts_with("VARCHAR") {
                         *wider = "LONGTEXT".into();

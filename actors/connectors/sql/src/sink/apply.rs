@@ -90,7 +90,7 @@ async fn update(database: &mut Database, change: &Change, task: &TaskContext) ->
             0 => return Ok(false),
             1 => {}
             _ => {
-                return Err(SqlError::Data(format!(
+                return Err(SqlError::data(format!(
                     "several rows of {} have the record's key, which is only part of a unique index",
                     change.table.name
                 )));

@@ -6,7 +6,7 @@ use super::config::Settings;
 use super::ddl::{blocking_constraints, created_as};
 use super::fit::{self, Fitted};
 use super::row::{Operation, Row, RowField};
-use crate::database::PARAMETER;
+use crate::database::Reason;
 use crate::dialect::Param;
 use crate::table::{Column, Table, TableName};
 
@@ -98,15 +98,17 @@ impl Change {
     }
 
     /// Replaces the number of a parameter in the database's error by its column.
-    pub(super) fn explain(&self, error: String) -> String {
-        let explained = error.rsplit_once(PARAMETER).and_then(|(reason, number)| {
-            let index = self.columns.get(number.parse::<usize>().ok()?.checked_sub(1)?)?;
-            let column = &self.table.columns[*index].name;
-            Some(format!("{reason} in the column {column:?} of {}", self.table.name))
-        });
-        explained.or_else(|| self.other_identity(&error)).unwrap_or(error)
+    pub(super) fn explain(&self, mut reason: Reason) -> String {
+        let position = reason.parameter.and_then(|number| usize::from(number).checked_sub(1));
+        let Some(index) = position.and_then(|position| self.columns.get(position)) else {
+            return self.other_identity(&reason.message).unwrap_or_else(|| reason.to_string());
+        };
+        reason.parameter = None;
+        let column = &self.table.columns[*index].name;
+        format!("{reason} in the column {column:?} of {}", self.table.name)
     }
 
+    /// The server's message quotes the text that the statement has failed to cast.
     fn other_identity(&self, error: &str) -> Option<String> {
         let mut digits = error.split_once(OTHER_IDENTITY)?.1.split(|c: char| !c.is_ascii_digit());
         let index = self.columns.get(digits.next()?.parse::<usize>().ok()?)?;

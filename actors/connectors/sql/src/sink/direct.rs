@@ -11,7 +11,7 @@ use odeon_connect_cdc::Flavor;
 
 use super::config::{DebeziumConfig, Settings, SinkConfig};
 use crate::database::{Database, STATEMENT_TIMEOUT};
-pub use crate::database::{SqlError, SqlResult};
+pub use crate::database::{Reason, SqlError, SqlResult};
 use crate::dialect::{Dialect, Param};
 use crate::table::{Table, TableName};
 use crate::url::{Endpoint, URL_KEY};

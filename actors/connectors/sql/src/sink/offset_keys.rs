@@ -1,10 +1,12 @@
 //! Keeps `pk.mode=kafka` from overwriting the rows of an earlier topic with the same name.
 //!
-//! The table's comment has the ids of its topics, so that they outlast the connector and end with the table.
+//! The table's comment has the ids of its topics, so that they outlast the connector and end with the table. If the
+//! comment cannot take an id, a connector overwrites only the rows that it has written itself.
 
-use odeon_connect::{ConnectError, TaskContext, TopicPartition};
+use odeon_connect::{ConnectError, SinkRecord, TaskContext};
 
 use super::change::Change;
+use super::origins::first_offset;
 use crate::database::{Database, SqlError, SqlResult};
 use crate::dialect::{Dialect, Param};
 use crate::table::{Class, Table};
@@ -14,26 +16,29 @@ const PREFIX: &str = "Odeon topics:";
 /// MySQL's limit.
 const MAX_COMMENT_BYTES: usize = 2048;
 
-/// Fails if the table has rows of another topic id, or rows beyond the end of the partition.
+/// Fails if the table has rows of another topic id, rows beyond the end of the partition, or rows of an unknown topic
+/// id that the record or a later one would overwrite.
 pub(super) async fn check(
     database: &mut Database,
     change: &Change,
-    partition: &TopicPartition,
+    record: &SinkRecord,
     task: &TaskContext,
 ) -> SqlResult<()> {
-    let (table, topic) = (&*change.table, &partition.topic);
+    let (table, partition) = (&*change.table, &record.original().partition);
+    let topic = &partition.topic;
     let log = task.inspect_log(partition, None).await.map_err(SqlError::Other)?;
     let comment = read_comment(database, table).await?;
     let (start, own) = (format!("{topic}:"), format!("{topic}:{}", log.topic_id));
     let mut words = comment.split_once(PREFIX).unwrap_or_default().1.split_whitespace();
     let stored = words.find(|word| word.starts_with(&start));
     let is_recreated = stored.is_some_and(|word| word != own);
-    let overwrites =
-        match has_rows(database, change, (!is_recreated).then_some(log.offsets.end)).await {
-            // Writing may need no privilege to read.
-            Err(SqlError::Table(error)) if error.is_fatal() => is_recreated,
-            result => result?,
-        };
+    let end = Param::Int(log.offsets.end);
+    let overwrites = if is_recreated {
+        has_rows(database, change, &[&change.params[0]]).await? != Some(false)
+    } else {
+        let key = [&change.params[0], &change.params[1], &end];
+        has_numeric_offsets(change) && has_rows(database, change, &key).await? == Some(true)
+    };
     if overwrites {
         return Err(SqlError::Table(ConnectError::fatal(format!(
             "the topic {topic} was recreated or has lost records, and the sink identifies records by their offsets, \
@@ -47,35 +52,57 @@ pub(super) async fn check(
         None if comment.is_empty() => format!("{PREFIX} {own}"),
         None => comment.replacen(PREFIX, &format!("{PREFIX} {own}"), 1),
     };
-    if !(new != comment
-        && new.len() <= MAX_COMMENT_BYTES
-        && write_comment(database, table, &new).await?)
-    {
-        tracing::warn!(
-            connector = task.connector(),
-            table = ?table.name.to_string(),
-            "SQL sink cannot store the topic's id in the table's comment, so a new connector may overwrite rows \
-             after the topic is recreated"
-        );
+    let fits = new != comment && new.len() <= MAX_COMMENT_BYTES;
+    if fits && write_comment(database, table, &new).await? {
+        return Ok(());
     }
-    Ok(())
+    let first = first_offset(record, &table.name, task).await?;
+    if first.is_some_and(|first| first <= record.original().offset) {
+        return Ok(());
+    }
+    let key = Vec::from_iter(&change.params[..if has_numeric_offsets(change) { 3 } else { 2 }]);
+    match has_rows(database, change, &key).await? {
+        Some(true) => Err(SqlError::Table(ConnectError::fatal(format!(
+            "new records would overwrite rows of {}, which may come from an earlier topic named {topic}. Delete the \
+             connector, and create it again with another table. If the topic was not recreated, add '{PREFIX} {own}' \
+             to the table's comment instead, and restart the connector",
+            table.name
+        )))),
+        Some(false) => Ok(()),
+        None => {
+            tracing::warn!(
+                connector = task.connector(),
+                table = ?table.name.to_string(),
+                "SQL sink can neither read the table nor store the topic's id in its comment, so it may overwrite \
+                 the rows of an earlier topic with the same name"
+            );
+            Ok(())
+        }
+    }
 }
 
-/// Whether the table has rows of the change's topic or, with `from`, rows of its partition from that offset on.
-async fn has_rows(database: &mut Database, change: &Change, from: Option<i64>) -> SqlResult<bool> {
-    let (table, from) = (&change.table, from.map(Param::Int));
-    let column = |position: usize| &table.columns[change.columns[position]];
-    let params = match &from {
-        Some(_) if !matches!(column(2).class, Class::Integer | Class::Number) => return Ok(false),
-        Some(from) => vec![&change.params[0], &change.params[1], from],
-        None => vec![&change.params[0]],
-    };
+fn has_numeric_offsets(change: &Change) -> bool {
+    matches!(change.table.columns[change.columns[2]].class, Class::Integer | Class::Number)
+}
+
+/// Whether the table has rows that match the start of a key: a topic, a partition and a lowest offset. Returns `None`
+/// without the privilege to read, which writing may not need.
+async fn has_rows(
+    database: &mut Database,
+    change: &Change,
+    key: &[&Param],
+) -> SqlResult<Option<bool>> {
+    let table = &change.table;
     let mut sql = format!("SELECT 'found' FROM {} WHERE true", table.name.quoted(table.dialect));
-    for (position, operator) in ["=", "=", ">="].into_iter().enumerate().take(params.len()) {
-        sql += &format!(" AND {} {operator} ", table.dialect.quote(&column(position).name));
+    for (position, operator) in ["=", "=", ">="].into_iter().enumerate().take(key.len()) {
+        let column = &table.columns[change.columns[position]];
+        sql += &format!(" AND {} {operator} ", table.dialect.quote(&column.name));
         table.dialect.push_placeholder(&mut sql, position + 1);
     }
-    Ok(!database.query(&format!("{sql} LIMIT 1"), &params).await?.is_empty())
+    match database.query(&format!("{sql} LIMIT 1"), key).await {
+        Err(SqlError::Table(error)) if error.is_fatal() => Ok(None),
+        rows => Ok(Some(!rows?.is_empty())),
+    }
 }
 
 async fn read_comment(database: &mut Database, table: &Table) -> SqlResult<String> {
@@ -98,7 +125,7 @@ async fn read_comment(database: &mut Database, table: &Table) -> SqlResult<Strin
 /// Returns whether the user may change the comment.
 async fn write_comment(database: &mut Database, table: &Table, text: &str) -> SqlResult<bool> {
     let name = table.name.quoted(table.dialect);
-    let text = table.dialect.literal(&Param::text(text)).map_err(SqlError::Data)?;
+    let text = table.dialect.literal(&Param::text(text)).map_err(SqlError::data)?;
     let sql = match table.dialect {
         Dialect::Postgres => format!("COMMENT ON TABLE {name} IS {text}"),
         Dialect::MySql => format!("ALTER TABLE {name} COMMENT = {text}"),

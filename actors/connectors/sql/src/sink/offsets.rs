@@ -110,7 +110,7 @@ impl OffsetsTable {
             let rows = database.query(&sql, &self.key(partition).each_ref()).await;
             for row in rows.map_err(|error| self.unusable(error))? {
                 let invalid =
-                    || self.unusable(SqlError::Data(format!("the row of {partition} is invalid")));
+                    || self.unusable(SqlError::data(format!("the row of {partition} is invalid")));
                 let old = Stored::parse(&row[0], &row[1], &row[2]).ok_or_else(invalid)?;
                 let log = self.task.inspect_log(partition, old.last).await?;
                 let (range, new) = (log.offsets.clone(), old.compare(log));
@@ -245,7 +245,7 @@ impl OffsetsTable {
             Ok(_) => "another task has changed it".into(),
             Err(
                 SqlError::Data(message) | SqlError::Duplicate(message) | SqlError::Schema(message),
-            ) => message,
+            ) => message.to_string(),
             Err(other) => return Err(other),
         };
         let name = &self.name;

@@ -18,6 +18,16 @@ fn first_subject(record: &SinkRecord, table: &TableName) -> String {
     format!("first:{}:{table}", record.original().partition)
 }
 
+/// The offset at which the record's partition first wrote to the table, if this connector has written to it.
+pub(super) async fn first_offset(
+    record: &SinkRecord,
+    table: &TableName,
+    task: &TaskContext,
+) -> SqlResult<Option<i64>> {
+    let first = task.pin(&first_subject(record, table), "").await.map_err(SqlError::Other)?;
+    Ok(first.parse().ok())
+}
+
 /// Reports a missing table that had earlier records. Call it before the table is created, which removes the evidence.
 pub(super) async fn check_missing(
     database: &mut Database,
@@ -25,8 +35,8 @@ pub(super) async fn check_missing(
     table: &TableName,
     task: &TaskContext,
 ) -> SqlResult<()> {
-    let first = task.pin(&first_subject(record, table), "").await.map_err(SqlError::Other)?;
-    if !first.parse().is_ok_and(|first: i64| first < record.original().offset) {
+    let first = first_offset(record, table, task).await?;
+    if first.is_none_or(|first| first >= record.original().offset) {
         return Ok(());
     }
     // MySQL's catalog also lacks a table on which the user has no privilege.

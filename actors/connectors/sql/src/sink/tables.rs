@@ -58,7 +58,7 @@ impl Tables {
         {
             return Ok(Binding::Change(change));
         }
-        let name = table_name(&row.table, settings).map_err(SqlError::Data)?;
+        let name = table_name(&row.table, settings).map_err(SqlError::data)?;
         if self.fresh.insert(row.table.clone()) {
             self.describe(database, &row.table, &name).await?;
         }
@@ -84,10 +84,10 @@ impl Tables {
                 }
                 _ => Ok(None),
             };
-            let ddl = match ddl.map_err(SqlError::Data)? {
+            let ddl = match ddl.map_err(SqlError::data)? {
                 Some(Ddl::Modify(_)) if has_pending => return Ok(Binding::Deferred),
                 Some(ddl) => ddl,
-                None => return Err(SqlError::Data(reason)),
+                None => return Err(SqlError::data(reason)),
             };
             if table.is_none() {
                 Box::pin(origins::check_missing(database, record, &name, task)).await?;
@@ -102,12 +102,12 @@ impl Tables {
                         SqlError::Data(cause)
                         | SqlError::Duplicate(cause)
                         | SqlError::Schema(cause),
-                    ) => SqlError::Data(format!(
+                    ) => SqlError::data(format!(
                         "the sink could not {} of {name}: {cause}",
                         ddl.purpose()
                     )),
                     Err(error) => error,
-                    Ok(()) => SqlError::Data(reason),
+                    Ok(()) => SqlError::data(reason),
                 });
             } else if table.is_none() {
                 self.created = Some(name.clone());

@@ -57,7 +57,7 @@ fn with_tables(error: ConnectError, steps: &[Step]) -> ConnectError {
         return error;
     }
     let tables = Vec::from_iter(tables).join(", ");
-    ConnectError::retriable(format!("failed to write to {tables}: {error}"))
+    error.in_context(format_args!("failed to write to {tables}"))
 }
 
 fn bad_record(partition: &TopicPartition, offset: i64, reason: &str) -> ConnectError {
@@ -165,10 +165,10 @@ impl Writer {
         let error = match error {
             SqlError::Other(error) => return Err(error),
             SqlError::Data(reason) if held.is_none() => {
-                record.reject(reason);
+                record.reject(reason.to_string());
                 return Ok(());
             }
-            SqlError::Data(reason) => bad_record(partition, offset, &reason),
+            SqlError::Data(reason) => bad_record(partition, offset, &reason.to_string()),
             error => error.into(),
         };
         self.task.set_aside(partition, held.unwrap_or(offset), error)
@@ -245,7 +245,7 @@ impl Writer {
             let step = match self.step(record, earlier, !steps.is_empty()).await {
                 Ok(Some(step)) => step,
                 Ok(None) => break,
-                Err(SqlError::Data(reason)) => Step::Reject(reason),
+                Err(SqlError::Data(reason)) => Step::Reject(reason.to_string()),
                 Err(error) => return Err(error),
             };
             let stops = matches!(step, Step::Reject(_)) && !self.tolerates;
@@ -268,11 +268,9 @@ impl Writer {
         let (database, settings, task) = (&mut self.database, &self.settings, &self.task);
         let history = self.offsets.as_ref().map(|offsets| offsets.history(partition, offset));
         let history = history.transpose().map_err(SqlError::Table)?.unwrap_or(History::New);
-        let mut row = match (history, Row::read(record, settings).map_err(SqlError::Data)?) {
+        let mut row = match (history, Row::read(record, settings).map_err(SqlError::data)?) {
             (History::Rejected, _) => {
-                return Err(SqlError::Data(
-                    "the database rejected the record before a restart".into(),
-                ));
+                return Err(SqlError::data("the database rejected the record before a restart"));
             }
             (History::Written, _) | (_, None) => return Ok(Some(Step::Skip)),
             (History::New, Some(row)) => row,
@@ -288,7 +286,7 @@ impl Writer {
             };
         let (name, limit) = (&change.table.name, database.max_statement_bytes());
         if change.size_bytes() + STATEMENT_OVERHEAD_BYTES > limit {
-            return Err(SqlError::Data(format!(
+            return Err(SqlError::data(format!(
                 "the row is larger than the server's max_allowed_packet of {limit} bytes"
             )));
         }
@@ -298,7 +296,7 @@ impl Writer {
             && change.key_length == 3
             && (is_created || !self.origins.is_known(record, name))
         {
-            Box::pin(offset_keys::check(database, &change, partition, task)).await?;
+            Box::pin(offset_keys::check(database, &change, record, task)).await?;
         }
         let checked = self.origins.check(record, &change, settings, task).await;
         checked.map_err(SqlError::Other)?;
@@ -321,7 +319,7 @@ impl Writer {
             let first = &steps[0];
             let is_bad = |step: &Step| matches!(step, Step::Reject(_));
             if let (Step::Reject(reason), false) = (first, self.tolerates) {
-                return Err(SqlError::Data(reason.clone()));
+                return Err(SqlError::data(reason.as_str()));
             }
             // Halving would repeat the rows of a table that cannot roll back.
             let is_permanent =
@@ -360,7 +358,7 @@ impl Writer {
                 Err(SqlError::Data(reason)) if count == 1 && !is_bad(first) => {
                     let reason = match first {
                         Step::Write(change) => change.explain(reason),
-                        _ => reason,
+                        _ => reason.to_string(),
                     };
                     if is_duplicate && self.hold(&records[0], &reason).await? {
                         (*rest, steps) = (&records[1..], Vec::new());
@@ -379,7 +377,7 @@ impl Writer {
                         Step::Write(change) => {
                             format!("the sink cannot write to {}: {reason}", change.table.name)
                         }
-                        _ => reason,
+                        _ => reason.to_string(),
                     })));
                 }
                 Err(SqlError::Other(error)) => {

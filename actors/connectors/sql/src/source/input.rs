@@ -123,7 +123,8 @@ impl Input {
         drop(rows);
         let table = match &self.table {
             Some(name) => {
-                let missing = || SqlError::Schema(format!("the table {name} does not exist"));
+                let missing =
+                    || SqlError::Schema(format!("the table {name} does not exist").into());
                 Some(database.describe(name).await?.ok_or_else(missing)?)
             }
             None => None,

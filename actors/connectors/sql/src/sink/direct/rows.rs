@@ -113,13 +113,13 @@ impl Connection {
         shape: &Shape,
         comment: &str,
     ) -> SqlResult<()> {
-        self.check_name(table).map_err(SqlError::Data)?;
+        self.check_name(table).map_err(SqlError::data)?;
         let name = TableName { schema: schema.map(String::from), table: table.into() };
         let nulls = vec![Value::Null; shape.schema.fields().len()];
         let (row, types) =
             (row(shape, Input::Row(&nulls, &[])), self.database.server_types().await?);
         let mut ddl =
-            ddl::create_table(&row, &name, &types, &self.settings).map_err(SqlError::Data)?;
+            ddl::create_table(&row, &name, &types, &self.settings).map_err(SqlError::data)?;
         if let Ddl::Add { sql, .. } = &mut ddl {
             sql.push_str(&match self.database.dialect() {
                 Dialect::Postgres => {
@@ -209,7 +209,7 @@ impl Connection {
                     self.run("ROLLBACK TO SAVEPOINT part").await?;
                     size = part.len().div_ceil(2);
                     if let [change] = part {
-                        rejected.push(change.explain(without_values(reason, change.table.dialect)));
+                        rejected.push(change.explain(reason.without_values()));
                         rest = later;
                     }
                 }
@@ -262,12 +262,4 @@ fn select_list(dialect: Dialect, digester: &Digester) -> String {
         Dialect::MySql => format!("CONCAT('=', {expression})"),
     });
     prefixed.collect::<Vec<_>>().join(", ")
-}
-
-/// Removes the server's message, which may quote a value, and keeps its code.
-fn without_values(reason: String, dialect: Dialect) -> String {
-    match reason.rfind(if dialect == Dialect::Postgres { "(SQLSTATE " } else { "(error " }) {
-        Some(code) => format!("the server rejected a value {}", &reason[code..]),
-        None => reason,
-    }
 }
