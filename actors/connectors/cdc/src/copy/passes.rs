@@ -301,7 +301,10 @@ impl Passes {
             let mut state = self.state();
             state.update(&id, |plan| plan.request(kind, ticket, self.now_ms()));
             if !state.plans.contains_key(&id) {
-                state.outbox.push(&id, Body::Unavailable { reason: state::GONE.to_owned() });
+                state.outbox.push(
+                    &id,
+                    Body::Unavailable { reason: plan::Hindrance::Gone.text().to_owned() },
+                );
             }
         }
         Ok(())

@@ -33,6 +33,27 @@ pub(super) struct Running {
     pub(super) skipped: Option<String>,
 }
 
+/// Why the catalog rules a table's pass out.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Hindrance {
+    /// The catalog lacks the table.
+    Gone,
+    /// The source has found the table, with this obstacle.
+    Found(String),
+}
+
+impl Hindrance {
+    pub(super) fn text(&self) -> &str {
+        match self {
+            Self::Gone => {
+                "the source no longer shows the table: it was dropped, renamed or excluded, \
+                 or the user has lost the SELECT privilege on it"
+            }
+            Self::Found(text) => text,
+        }
+    }
+}
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Plan {
     pub(super) running: Option<Running>,
@@ -53,7 +74,7 @@ pub(super) struct Plan {
     pub(super) reported: Option<String>,
     /// Why the catalog rules a pass out, and since when.
     #[serde(skip)]
-    pub(super) obstacle: Option<(String, i64)>,
+    pub(super) obstacle: Option<(Hindrance, i64)>,
     #[serde(skip)]
     pub(super) retry_ms: i64,
     /// Whether the running pass is a retry, or a repair whose cause may recur.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use odeon_connect::{Value, json};
 
 use super::outbox::{self, Outbox};
-use super::plan::{PAUSE_FACTOR, Plan};
+use super::plan::{Hindrance, PAUSE_FACTOR, Plan};
 use super::reading::{self, Reading, Row};
 use super::{Found, NO_KEY, Order, checksum};
 use crate::copy::wire::{Body, Entry, Kind, RowChange, Values};
@@ -20,8 +20,6 @@ const IDLE_MS: i64 = 100;
 /// An obstacle is reported once it has lasted this long. A new table is unpublished for a moment.
 const GRACE_MS: i64 = 3_000;
 const MAX_REASON_BYTES: usize = 1_000;
-pub(super) const GONE: &str = "the source no longer shows the table: it was dropped, renamed or excluded, \
-    or the user has lost the SELECT privilege on it";
 
 #[derive(Debug)]
 pub(super) struct Held {
@@ -74,18 +72,18 @@ impl State {
     }
 
     pub(super) fn survey(&mut self, mut tables: BTreeMap<TableId, Found>, now_ms: i64) {
-        for id in self.plans.keys() {
-            let gone = || Found { obstacle: Some(GONE.to_owned()), ..Found::default() };
-            tables.entry(id.clone()).or_insert_with(gone);
-        }
-        for (id, Found { definition, obstacle }) in tables {
+        for id in BTreeSet::from_iter(self.plans.keys().chain(tables.keys()).cloned()) {
+            let (definition, obstacle) = match tables.remove(&id) {
+                Some(found) => (found.definition, found.obstacle.map(Hindrance::Found)),
+                None => (String::new(), Some(Hindrance::Gone)),
+            };
             let (plan, definition) =
                 (self.plans.entry(id.clone()).or_default(), checksum(&definition));
             if plan.definition != definition
                 || plan.obstacle.as_ref().map(|known| &known.0) != obstacle.as_ref()
             {
                 (plan.definition, plan.obstacle) =
-                    (definition, obstacle.map(|text| (text, now_ms)));
+                    (definition, obstacle.map(|reason| (reason, now_ms)));
                 self.update(&id, Plan::restart);
             }
         }
@@ -99,10 +97,10 @@ impl State {
             Some((id.clone(), reason.clone(), plan.has_begun || plan.reported.is_some()))
         });
         for (id, reason, has_topic) in Vec::from_iter(lasting) {
-            if has_topic || reason != GONE {
-                self.report(&id, &reason);
+            if has_topic || reason != Hindrance::Gone {
+                self.report(&id, reason.text());
             }
-            if reason == GONE {
+            if reason == Hindrance::Gone {
                 self.plans.remove(&id);
                 self.changed.insert(id);
             }
@@ -263,7 +261,7 @@ impl State {
         }
         // A repair follows an obstacle. A table that is gone gets its last changes.
         let is_copied = |plan: &Plan| {
-            plan.has_begun && plan.obstacle.as_ref().is_none_or(|known| known.0 == GONE)
+            plan.has_begun && plan.obstacle.as_ref().is_none_or(|known| known.0 == Hindrance::Gone)
         };
         if !self.plans.get(id).is_some_and(is_copied) {
             return Ok(());
