@@ -19,7 +19,7 @@ use crate::limits::MAX_CONCURRENT_REQUESTS;
 use crate::plugin::{Catalog, Plugin};
 use crate::positions::{End, PositionReader, Stored};
 use crate::providers::Resolved;
-use crate::topics;
+use crate::topics::{self, Unusable};
 
 /// The backoff of the worker's clients. It is short, because it adds to the time of a failover.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
@@ -81,7 +81,7 @@ impl Default for RequestGuards {
 pub(crate) enum Connection {
     None,
     /// The last attempt failed, and another follows.
-    Failed(ClientError),
+    Failed(Unusable),
     Open(Arc<ControlLog>),
 }
 
@@ -179,20 +179,18 @@ impl Shared {
     }
 
     /// The control topic, which is created if it does not exist.
-    async fn log(&self) -> Result<Arc<ControlLog>, ClientError> {
+    pub(crate) async fn log(&self) -> Result<Arc<ControlLog>, Unusable> {
         self.is_needed.send_if_modified(|is_needed| !std::mem::replace(is_needed, true));
         let mut connection = self.connection.subscribe();
         loop {
             let now = connection.borrow_and_update().clone();
             match now {
                 Connection::Open(log) => return Ok(log),
-                Connection::Failed(error)
-                    if !error.is_retriable() || topics::is_mirrored(&error) =>
-                {
-                    return Err(error);
-                }
-                _ => connection.changed().await.map_err(|_| ClientError::Closed)?,
+                Connection::Failed(Unusable::Failed(error)) if error.is_retriable() => {}
+                Connection::Failed(error) => return Err(error),
+                Connection::None => {}
             }
+            connection.changed().await.map_err(|_| ClientError::Closed)?;
         }
     }
 
@@ -270,7 +268,8 @@ impl Shared {
         let keys = &self.config.keys;
         let (partitions, replicas) =
             (keys.offset_storage_partitions, keys.offset_storage_replication_factor);
-        topics::ensure_compacted(client, self.new_topic(client, name, partitions, replicas)).await
+        let topic = self.new_topic(client, name, partitions, replicas);
+        Ok(topics::ensure_compacted(client, topic).await?)
     }
 
     /// A source's committed positions in the offsets topic `topic`.

@@ -15,6 +15,27 @@ const REPLACED: &str =
     "the topic was a mirror's copy, so Connect waits for a fresh copy for up to an hour";
 const AWAITED: &str = "the node has --await-failback, so Connect waits for `odeon mirror failback`";
 
+/// Why a topic with Connect's own state cannot be used.
+#[derive(Debug, Clone)]
+pub(crate) enum Unusable {
+    /// The topic waits for a promotion or a failback. On a standby cluster, that lasts indefinitely.
+    NotPromoted(ClientError),
+    Failed(ClientError),
+}
+
+impl From<ClientError> for Unusable {
+    fn from(error: ClientError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<Unusable> for ClientError {
+    fn from(unusable: Unusable) -> Self {
+        let (Unusable::NotPromoted(error) | Unusable::Failed(error)) = unusable;
+        error
+    }
+}
+
 /// Whether a topic exists. This never creates it.
 pub(crate) async fn exists(client: &Client, name: &str) -> Result<bool, ClientError> {
     match client.admin().describe_topics(&[name]).await?.pop() {
@@ -76,10 +97,7 @@ pub(crate) async fn ensure(client: &Client, topic: NewTopic) -> Result<bool, Cli
 
 /// Creates a compacted topic for Connect's own state, or checks that the existing one keeps its records and
 /// that no mirror still copies it.
-pub(crate) async fn ensure_compacted(
-    client: &Client,
-    mut topic: NewTopic,
-) -> Result<(), ClientError> {
+pub(crate) async fn ensure_compacted(client: &Client, mut topic: NewTopic) -> Result<(), Unusable> {
     let name = topic.name.clone();
     client.disable_auto_create(&name);
     let configs = [("cleanup.policy", "compact"), ("segment.bytes", SEGMENT_BYTES)];
@@ -91,7 +109,7 @@ pub(crate) async fn ensure_compacted(
         return Ok(());
     }
     let configs = match client.admin().topic_configs(&name).await {
-        Err(error) if error.is_retriable() => return Err(error),
+        Err(error) if error.is_retriable() => return Err(error.into()),
         // As in Kafka, a worker that may not read the topic's configuration trusts it.
         configs => configs.unwrap_or_default().into_iter(),
     };
@@ -114,38 +132,30 @@ async fn is_reserved(client: &Client, name: &str) -> Result<bool, ClientError> {
     }
 }
 
-fn not_promoted(name: &str, reason: &str) -> ClientError {
+fn not_promoted(name: &str, reason: &str) -> Unusable {
     // A producer would get the same code.
-    ClientError::Refused {
+    Unusable::NotPromoted(ClientError::Refused {
         what: format!("use topic '{name}'"),
         code: ErrorCode::NotEnoughReplicas,
         message: Some(reason.to_owned()),
-    }
+    })
 }
 
 /// The error of a worker whose node waits for a failback.
-pub(crate) fn before_failback(name: &str) -> ClientError {
+pub(crate) fn before_failback(name: &str) -> Unusable {
     not_promoted(name, AWAITED)
 }
 
-fn check_configs(name: &str, configs: &ConfigMap) -> Result<(), ClientError> {
+fn check_configs(name: &str, configs: &ConfigMap) -> Result<(), Unusable> {
     if MirrorState::of(configs).is_some_and(MirrorState::is_read_only) {
         return Err(not_promoted(name, MIRRORED));
     }
     match configs.get("cleanup.policy") {
         Some(policy) if policy.trim() != "compact" => Err(ClientError::InvalidConfig(format!(
             "topic {name} has cleanup.policy={policy}, which would delete Connect's state; set it to compact"
-        ))),
+        )).into()),
         _ => Ok(()),
     }
-}
-
-/// Whether [`ensure_compacted`] failed because the topic has not been promoted yet.
-pub(crate) fn is_mirrored(error: &ClientError) -> bool {
-    let ClientError::Refused { message: Some(message), .. } = error else {
-        return false;
-    };
-    [MIRRORED, REPLACED, AWAITED].contains(&message.as_str())
 }
 
 #[cfg(test)]
@@ -159,7 +169,10 @@ mod tests {
         let check = |state: &str| check_configs("t", &[(STATE.into(), state.into())].into());
         for state in ["copying", "sealed"] {
             let error = check(state).unwrap_err();
-            assert!(is_mirrored(&error) && error.is_retriable(), "{error}");
+            assert!(
+                matches!(&error, Unusable::NotPromoted(cause) if cause.is_retriable()),
+                "{error:?}"
+            );
         }
         assert!(check("promoted").is_ok());
     }

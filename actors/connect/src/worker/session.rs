@@ -15,7 +15,7 @@ use super::membership::Message;
 use super::monitor;
 use crate::control::{ControlLog, Entry};
 use crate::shared::{CONTROL, Connection, Shared};
-use crate::topics;
+use crate::topics::{self, Unusable};
 
 /// Short, so that a frozen leader of the control topic delays a failover only briefly.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -103,12 +103,14 @@ async fn join(shared: &Shared) -> (ControlLog, StateReader) {
                 request_timeout: REQUEST_TIMEOUT,
                 ..shared.client_config("connect-control".to_owned())
             };
-            ControlLog::open(Client::with_config(config).await?, &topic).await
+            ControlLog::open(Client::with_config(config).await?, &topic)
+                .await
+                .map_err(Unusable::Failed)
         };
         match Box::pin(attempt).await {
             Ok(joined) => return joined,
             // On a standby cluster this lasts indefinitely, and is no stall.
-            Err(error) if topics::is_mirrored(&error) => {
+            Err(Unusable::NotPromoted(error)) => {
                 if std::mem::replace(&mut last_error, error.to_string()) != last_error {
                     tracing::info!(
                         topic,
@@ -117,15 +119,15 @@ async fn join(shared: &Shared) -> (ControlLog, StateReader) {
                     );
                 }
                 stall.clear();
-                shared.connection.send_replace(Connection::Failed(error));
+                shared.connection.send_replace(Connection::Failed(Unusable::NotPromoted(error)));
                 shared.clock.sleep(PROMOTION_INTERVAL).await;
             }
-            Err(error) => {
+            Err(Unusable::Failed(error)) => {
                 if std::mem::replace(&mut last_error, error.to_string()) != last_error {
                     tracing::warn!(topic, %error, "Connect worker cannot open its control topic; retrying");
                 }
                 stall.fail(&topic, &error);
-                shared.connection.send_replace(Connection::Failed(error));
+                shared.connection.send_replace(Connection::Failed(Unusable::Failed(error)));
                 shared.clock.sleep(JOIN_BACKOFF).await;
             }
         }

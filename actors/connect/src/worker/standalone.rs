@@ -15,7 +15,7 @@ use crate::config::{NODE_KEY_PREFIX, WorkerConfig};
 use crate::control::Entry;
 use crate::host::Host;
 use crate::plugin::Plugin;
-use crate::topics;
+use crate::topics::Unusable;
 
 const JOIN_BACKOFF: Duration = Duration::from_millis(250);
 /// The prefixes of the settings that a builder takes from its client.
@@ -103,16 +103,16 @@ impl Worker {
     /// Like [`Worker::joined`], but fails on an error that no retry repairs. It does not wait for the promotion of a
     /// standby cluster.
     pub(crate) async fn try_join(&self) -> Result<(), WorkerError> {
-        while let Err(error) = Box::pin(self.shared.write(&[Entry::Barrier])).await {
-            if topics::is_mirrored(&error) {
-                return Ok(());
+        while !matches!(self.shared.log().await, Err(Unusable::NotPromoted(_))) {
+            match Box::pin(self.shared.write(&[Entry::Barrier])).await {
+                Ok(()) => {
+                    self.joined().await;
+                    break;
+                }
+                Err(error) if error.is_retriable() => self.shared.clock.sleep(JOIN_BACKOFF).await,
+                Err(error) => return Err(WorkerError::Rejected(error)),
             }
-            if !error.is_retriable() {
-                return Err(WorkerError::Rejected(error));
-            }
-            self.shared.clock.sleep(JOIN_BACKOFF).await;
         }
-        self.joined().await;
         Ok(())
     }
 }
