@@ -6,9 +6,6 @@ use odeon_model::{ErrorCode, LeaderEpoch, Offset, Uuid};
 use super::StoreError;
 use super::envelope::VERSION;
 
-/// The error code of S3 for an object in an archive storage class.
-pub(super) const ARCHIVED_CODE: &str = "InvalidObjectState";
-
 /// Why the bytes of an object cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
@@ -109,10 +106,7 @@ impl TieringError {
     /// Returns whether one object stays unreadable until an operator acts. An archived object is intact, so it must
     /// not be repaired like a bad one.
     pub(super) fn is_lasting(&self) -> bool {
-        match self {
-            Self::Store(StoreError::Failed { reason, .. }) => reason.contains(ARCHIVED_CODE),
-            _ => self.is_bad_object(),
-        }
+        self.is_bad_object() || matches!(self, Self::Store(StoreError::Archived { .. }))
     }
 
     pub(super) fn corrupt(key: &str, reason: impl ToString) -> Self {

@@ -47,7 +47,7 @@ impl std::fmt::Debug for MemoryStore {
 
 impl MemoryStore {
     /// Reads of an object with these contents fail as if it were in an archive storage class.
-    pub const ARCHIVED: &str = super::error::ARCHIVED_CODE;
+    pub const ARCHIVED: &str = "InvalidObjectState";
 
     /// Creates an empty bucket without faults.
     pub fn new(clock: SharedClock, seed: u64) -> Self {
@@ -117,7 +117,7 @@ impl Store for MemoryStore {
             let bytes = objects.get(key).ok_or_else(|| StoreError::NotFound(key.to_owned()))?;
             if bytes.starts_with(Self::ARCHIVED.as_bytes()) {
                 let reason = Self::ARCHIVED.to_owned();
-                return Err(StoreError::Failed { key: key.to_owned(), reason });
+                return Err(StoreError::Archived { key: key.to_owned(), reason });
             }
             let within = |position: u64| position.min(bytes.len() as u64) as usize;
             Ok(bytes.slice(within(range.start)..within(range.end)))

@@ -18,6 +18,14 @@ pub enum StoreError {
     /// The object with this key exists, so it was not created.
     #[error("object {0} already exists in remote storage")]
     AlreadyExists(String),
+    /// The object is intact, but in an archive storage class, so it cannot be read until an operator restores it.
+    #[error("the request to remote storage for {key} failed: {reason}")]
+    Archived {
+        /// The object's key.
+        key: String,
+        /// The store's response, and the remedy.
+        reason: String,
+    },
     /// Any other failure. A write may have taken effect, or may still do so.
     #[error("the request to remote storage for {key} failed: {reason}")]
     Failed {

@@ -74,7 +74,7 @@ impl Backend {
     }
 
     /// `action` is the permission that the request needs.
-    fn error(&self, action: &str, key: &str, path: &Path, error: &Error) -> StoreError {
+    pub(super) fn error(&self, action: &str, key: &str, path: &Path, error: &Error) -> StoreError {
         let is_directory = matches!(self.location, Location::Directory(_));
         match (error, &self.location) {
             (Error::NotFound { .. }, _)
@@ -87,7 +87,12 @@ impl Backend {
                 StoreError::AlreadyExists(key.to_owned())
             }
             (_, Location::Bucket(bucket)) => {
-                failed(key, settings::describe(&bucket.explain(action, path, error)))
+                let reason = settings::describe(&bucket.explain(action, path, error));
+                // `object_store` exposes S3's error code only in its message.
+                match error.to_string().contains("<Code>InvalidObjectState</Code>") {
+                    true => StoreError::Archived { key: key.to_owned(), reason },
+                    false => failed(key, reason),
+                }
             }
             (_, Location::Directory(_)) => failed(key, error),
         }

@@ -106,3 +106,17 @@ async fn the_unfinished_segment_of_a_killed_node_can_be_listed_and_deleted() {
     store.delete("t/x.log").await.unwrap();
     assert!(store.list("t").await.unwrap().is_empty());
 }
+
+#[test]
+fn only_the_error_code_of_s3_marks_an_object_as_archived() {
+    let bucket = "storage.s3.bucket.name=b storage.s3.endpoint.url=http://127.0.0.1:1 \
+        storage.aws.access.key.id=k storage.aws.secret.access.key=s";
+    let (backend, key) = (backend(bucket).unwrap(), "InvalidObjectState/0.log");
+    let forbidden = |code: &str| {
+        let source = format!("status code: 403: <Code>{code}</Code>").into();
+        let error = object_store::Error::PermissionDenied { path: key.into(), source };
+        backend.error("s3:GetObject", key, &key.into(), &error)
+    };
+    assert!(matches!(forbidden("InvalidObjectState"), StoreError::Archived { .. }));
+    assert!(matches!(forbidden("AccessDenied"), StoreError::Failed { .. }));
+}
