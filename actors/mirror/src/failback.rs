@@ -35,9 +35,6 @@ mod states;
 mod survey;
 mod transactions;
 
-/// The `odeon.mirror.error` of a held topic of the standby. It is stored, and recognized by this exact value.
-pub(crate) const HELD: &str = "a failback is returning it to the primary. Remedy: unless `odeon mirror failback` is \
-                               still running, run it again";
 /// A copier whose last report is older is taken to be stopped. It reports every five seconds.
 const REPORT_AGE_MS: i64 = 12_000;
 

@@ -7,19 +7,18 @@ use std::time::Duration;
 
 use odeon_client::{ClientError, Isolation, OffsetSpec, OpenTransaction};
 use odeon_kernel::clock::timeout;
-use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorReport, MirrorState, split_error};
+use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorReport, MirrorState};
 use odeon_model::{Offset, TopicPartition};
 
 use crate::endpoint::group;
-use crate::failback::HELD;
-use crate::failback::replace::{Leftover, hold};
+use crate::failback::replace::Leftover;
+use crate::known_stop::KnownStop;
 use crate::positions::coordinators::{Coordinators, Group, Positions};
 use crate::positions::group_copy::Bounds;
 use crate::positions::mismatch::find;
 use crate::positions::requests::retry;
 use crate::promote::Part;
 use crate::promote::hand_over::{finish, left_without_schemas, set_states};
-use crate::remedy::STANDBY_RECREATED;
 use crate::status::{covers, reports};
 use crate::target::{Append, abort_markers};
 use crate::{MirrorConfig, MirrorError, MirroredTopic, Offsets, SCHEMAS, Target};
@@ -290,10 +289,11 @@ fn warnings(topics: &[MirroredTopic], reports: &[MirrorReport], now_ms: i64) -> 
     let mut unreported = Vec::from_iter(topics);
     for topic in topics {
         let Some(error) = topic.error.as_deref() else { continue };
-        let (cause, remedy) = split_error(error);
-        // Their remedy is another failback, which needs the lost cluster.
-        let is_of_failback = error == hold() || error == HELD || remedy == STANDBY_RECREATED;
-        let shown = if is_of_failback { cause } else { error };
+        let shown = match KnownStop::decode(error) {
+            Some(KnownStop::Fenced) | None => error,
+            // The remedy is another failback, which needs the lost cluster.
+            Some(of_failback) => of_failback.stop().cause,
+        };
         warnings.push(format!("topic '{}' is stopped: {shown}", topic.name));
     }
     for report in reports {

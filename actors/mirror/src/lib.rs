@@ -26,6 +26,7 @@ mod copier;
 mod endpoint;
 pub mod failback;
 pub mod failover;
+mod known_stop;
 mod positions;
 mod progress;
 pub mod promote;

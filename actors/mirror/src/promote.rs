@@ -10,7 +10,7 @@ use futures_util::future::try_join;
 use odeon_client::{ClientError, Isolation, OffsetSpec};
 use odeon_kernel::clock::timeout;
 use odeon_model::TopicPartition;
-use odeon_model::mirror::{MirrorState, split_error};
+use odeon_model::mirror::{MirrorState, MirrorStop};
 
 use self::hand_over::{finish, left_without_schemas, set_states};
 use crate::comparison::{Comparison, Findings};
@@ -321,7 +321,7 @@ impl Promoter<'_> {
         let limit = self.mirror.target.endpoint.client.config().api_timeout;
         if let Ok(copied) = timeout(&**self.mirror.clock(), limit, copy).await {
             if let Err(stopped) = copied.map_err(|error| error.to_string()) {
-                let (cause, remedy) = split_error(&stopped);
+                let MirrorStop { cause, remedy } = MirrorStop::decode(&stopped);
                 found.findings.require(cause.to_owned(), remedy);
                 found.findings.is_blocked = true;
             }

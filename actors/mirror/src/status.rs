@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_client::ClientError;
-use odeon_model::mirror::{self, MirrorProblem, MirrorReport, MirrorState};
+use odeon_model::mirror::{MirrorProblem, MirrorReport, MirrorState, MirrorStop};
 
 use crate::comparison::Comparison;
 use crate::positions::group_copy::Owner;
@@ -142,7 +142,9 @@ impl Status {
             unattended.iter().filter(|one| one.error.is_some()).map(|one| &one.name),
         );
         for topic in &unattended {
-            if let Some((cause, remedy)) = topic.error.as_deref().map(mirror::split_error) {
+            if let Some(MirrorStop { cause, remedy }) =
+                topic.error.as_deref().map(MirrorStop::decode)
+            {
                 let cause = format!("topic '{}' is stopped: {cause}", topic.name);
                 problems.push(problem(Some(&topic.name), cause, remedy));
             }

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use odeon_client::{ClientError, ConfigChange, NewTopic};
 use odeon_model::ErrorCode;
-use odeon_model::mirror::{self, MirrorProblem, MirrorSource, MirrorState, PROMOTED_END};
+use odeon_model::mirror::{
+    self, MirrorProblem, MirrorSource, MirrorState, MirrorStop, PROMOTED_END,
+};
 
 use crate::copier::{self, Assignments, Copier, Schemas};
 use crate::endpoint::Endpoint;
@@ -324,7 +326,7 @@ impl<'a> Comparison<'a> {
             },
             Step::Copy { source, copy } => self.update(name, source, copy).await,
             Step::Stop { cause, remedy } => {
-                self.stop(name, &mirror::join_error(cause, remedy)).await
+                self.stop(name, &MirrorStop::new(cause, remedy).encode()).await
             }
             Step::Stopped(cause) => self.report_stopped(name, cause),
             Step::Sealed => {
@@ -454,7 +456,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn report_stopped(&mut self, name: &str, error: &str) {
-        let (cause, remedy) = mirror::split_error(error);
+        let MirrorStop { cause, remedy } = MirrorStop::decode(error);
         let cause = format!("the topic is stopped: {cause}");
         self.stopped += 1;
         self.problems.push(problem(Some(name), cause, remedy));

@@ -22,7 +22,7 @@ pub const SOURCE: &str = "odeon.mirror.source";
 pub const ORIGIN: &str = "odeon.mirror.origin";
 /// The topic setting that holds the time, in milliseconds since 1970, up to which a compacted copy missed nothing.
 pub const COMPLETE_MS: &str = "odeon.mirror.complete.ms";
-/// The topic setting that holds the reason why the copier stopped the topic. See [`join_error`].
+/// The topic setting that holds the reason why the copier stopped the topic. See [`MirrorStop`].
 pub const ERROR: &str = "odeon.mirror.error";
 /// The topic setting that holds how far the source is known to be compacted. See [`encode_compacted`].
 pub const COMPACTED: &str = "odeon.mirror.compacted";
@@ -146,15 +146,32 @@ pub fn origin_of(settings: &ConfigMap, own_id: TopicId) -> TopicId {
     origin.unwrap_or(own_id)
 }
 
-/// Encodes the value of [`ERROR`].
-pub fn join_error(cause: &str, remedy: &str) -> String {
-    format!("{cause}{REMEDY_SEPARATOR}{remedy}")
+/// Why a copy is stopped: the value of [`ERROR`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MirrorStop<'a> {
+    /// What has happened.
+    pub cause: &'a str,
+    /// What the operator should do.
+    pub remedy: &'a str,
 }
 
-/// Returns the cause and the remedy in a value of [`ERROR`]. Release 0.1.2 stored no remedy.
-pub fn split_error(error: &str) -> (&str, &str) {
-    let retry = "unset the copy's odeon.mirror.error; the copier then resumes, or stops again and names a remedy";
-    error.rsplit_once(REMEDY_SEPARATOR).unwrap_or((error, retry))
+impl<'a> MirrorStop<'a> {
+    /// Combines a cause and its remedy.
+    pub const fn new(cause: &'a str, remedy: &'a str) -> Self {
+        Self { cause, remedy }
+    }
+
+    /// Returns the stored text.
+    pub fn encode(self) -> String {
+        format!("{}{REMEDY_SEPARATOR}{}", self.cause, self.remedy)
+    }
+
+    /// Decodes the result of [`MirrorStop::encode`]. Release 0.1.2 stored no remedy.
+    pub fn decode(text: &'a str) -> Self {
+        let retry = "unset the copy's odeon.mirror.error; the copier then resumes, or stops again and names a remedy";
+        let (cause, remedy) = text.rsplit_once(REMEDY_SEPARATOR).unwrap_or((text, retry));
+        Self { cause, remedy }
+    }
 }
 
 /// Encodes the value of [`COMPACTED`]: the id of the source's topic, and an offset for each partition.

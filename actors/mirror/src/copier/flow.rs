@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use odeon_client::ClientError;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_model::mirror::{self, MirrorProblem};
+use odeon_model::mirror::{self, MirrorProblem, MirrorStop};
 use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
 
 use self::pace::{Pace, RateLimit};
@@ -289,7 +289,7 @@ impl Flow {
                         }
                         _ => remedy::LARGE_BATCH,
                     };
-                    let cause = mirror::join_error(&cause, remedy);
+                    let cause = MirrorStop::new(&cause, remedy).encode();
                     self.update(&key, attempt, Ok(()), now, |_, ()| Err(cause));
                 }
                 result => self.update(&key, attempt, result, now, |partition, _| {

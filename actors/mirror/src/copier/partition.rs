@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes};
 use odeon_client::ClientError;
 use odeon_kernel::Backoff;
 use odeon_model::Offset;
-use odeon_model::mirror::{MirrorAppend, join_error};
+use odeon_model::mirror::{MirrorAppend, MirrorStop};
 use odeon_protocol::messages::fetch_response::PartitionData;
 use odeon_records::{RecordsError, split_batches};
 
@@ -205,7 +205,7 @@ impl Partition {
         if source_end < end {
             let cause =
                 format!("the source ends at offset {source_end}, before the copy's end at {end}");
-            return Err(join_error(&cause, remedy::SOURCE_LOST_RECORDS));
+            return Err(MirrorStop::new(&cause, remedy::SOURCE_LOST_RECORDS).encode());
         }
         if let Some(offset) = location.differs_at {
             return Err(diverged(offset));
@@ -304,7 +304,7 @@ impl Partition {
                 "the source has removed records after offset {end}, and the copy was last complete more than the \
                  source's delete.retention.ms ({period_ms}) ago, so it may have missed deletions"
             );
-            return Err(join_error(&cause, remedy::MISSED_TOMBSTONES));
+            return Err(MirrorStop::new(&cause, remedy::MISSED_TOMBSTONES).encode());
         }
         let mut batches = run.batches;
         let open = Vec::from_iter(location.open.extract_if(.., |_| !offsets.is_empty()));
@@ -316,7 +316,7 @@ impl Partition {
                     next - 1,
                     open.len()
                 );
-                return Err(join_error(&cause, remedy::OPEN_TRANSACTIONS));
+                return Err(MirrorStop::new(&cause, remedy::OPEN_TRANSACTIONS).encode());
             }
             let mut markers = abort_markers(&open, end, response.received.ms)
                 .map_err(|error| error.to_string())?;
@@ -394,7 +394,7 @@ impl Run {
             if header.size_bytes() > max_bytes {
                 let (offset, size) = (header.base_offset, header.size_bytes());
                 let cause = format!("the batch at offset {offset} has {size} bytes");
-                return Err(join_error(&cause, remedy::LARGE_BATCH));
+                return Err(MirrorStop::new(&cause, remedy::LARGE_BATCH).encode());
             }
             has_gaps |= (size > 0 && header.base_offset > end)
                 || header.record_count <= header.last_offset_delta;
@@ -409,13 +409,15 @@ fn diverged(offset: Offset) -> Cause {
     let cause = format!(
         "the source has other records than the copy at offset {offset}, as after an unclean election or a restore"
     );
-    join_error(&cause, remedy::SOURCE_LOST_RECORDS)
+    MirrorStop::new(&cause, remedy::SOURCE_LOST_RECORDS).encode()
 }
 
 fn unreadable(offset: Offset, error: &RecordsError) -> Cause {
     let cause = format!("the source's batch at or after offset {offset} cannot be copied: {error}");
     match error {
-        RecordsError::UnsupportedMagic(0 | 1) => join_error(&cause, remedy::OLD_FORMAT),
-        _ => join_error(&cause, remedy::CORRUPT_BATCH),
+        RecordsError::UnsupportedMagic(0 | 1) => {
+            MirrorStop::new(&cause, remedy::OLD_FORMAT).encode()
+        }
+        _ => MirrorStop::new(&cause, remedy::CORRUPT_BATCH).encode(),
     }
 }

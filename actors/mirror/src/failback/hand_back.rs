@@ -12,8 +12,9 @@ use super::execution::Execution;
 use super::states::{Both, State};
 use super::survey::Survey;
 use super::transactions::end_transactions;
-use super::{Failback, HELD, Step, lines};
+use super::{Failback, Step, lines};
 use crate::comparison::Comparison;
+use crate::known_stop::KnownStop;
 use crate::positions::coordinators::Coordinators;
 use crate::positions::groups::{Groups, state_change};
 use crate::positions::mismatch::Mismatch;
@@ -128,7 +129,7 @@ impl Execution<'_> {
             vec![
                 state_change(MirrorState::Copying),
                 (mirror::SOURCE.to_owned(), Some(source(one).to_string())),
-                (mirror::ERROR.to_owned(), Some(HELD.to_owned())),
+                (mirror::ERROR.to_owned(), Some(KnownStop::Held.encode())),
                 (mirror::COMPLETE_MS.to_owned(), Some(self.back.clock().now_ms().to_string())),
             ]
         };

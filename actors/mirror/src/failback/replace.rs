@@ -12,10 +12,11 @@ use odeon_model::mirror::{self, MirrorSource, MirrorState};
 use odeon_protocol::messages::InitProducerIdRequest;
 
 use super::save::topic::{Topic, changed};
-pub(crate) use super::save::{HISTORY_PREFIX, SAVED_PREFIX, hold};
+pub(crate) use super::save::{HISTORY_PREFIX, SAVED_PREFIX};
 use super::save::{Report, acls};
 use super::states::Both;
 use super::transactions::still_open;
+use crate::known_stop::KnownStop;
 use crate::positions::requests::{check, retry};
 use crate::topics::marks::{REPLACES, entries, of_primary};
 use crate::topics::take_over::Forks;
@@ -136,7 +137,7 @@ pub(super) async fn fence(mirror: &Mirror, name: &str) -> Result<(), MirrorError
     {
         // Retention waits for the copier, so that no record expires before it is saved.
         let stop = vec![
-            (mirror::ERROR.to_owned(), Some(hold())),
+            (mirror::ERROR.to_owned(), Some(KnownStop::Saving.encode())),
             (mirror::OVERRIDES.to_owned(), Some(of_primary(&side, false))),
         ];
         follow(mirror, name, (&source, &side), Role::Primary, 0, stop, true).boxed().await?;

@@ -11,6 +11,7 @@ use odeon_model::{Offset, TopicId, TopicPartition};
 use crate::MirrorError;
 use crate::copier::tail::Comparison;
 use crate::endpoint::group;
+use crate::known_stop::KnownStop;
 use crate::positions::transitions::{Release, release};
 use crate::target::abort_markers;
 use crate::topics::take_over::fork::compare;
@@ -36,19 +37,13 @@ pub(super) fn saved_name(topic: &str, id: TopicId) -> String {
     format!("{SAVED_PREFIX}{topic:.200}.{id}")
 }
 
-/// The value of [`mirror::ERROR`] that keeps copiers away from a topic.
-pub(crate) fn hold() -> String {
-    let remedy = "if `odeon mirror failback --execute` is not running, run it again";
-    mirror::join_error("a failback is saving its records", remedy)
-}
-
 /// The settings with which a new topic accepts batches from a failback only, and syncs them.
 pub(super) fn marks(cluster_id: &str, topic_id: TopicId) -> [(String, String); 4] {
     let source = MirrorSource { cluster_id: cluster_id.to_owned(), topic_id };
     [
         (mirror::STATE, MirrorState::Copying.to_string()),
         (mirror::SOURCE, source.to_string()),
-        (mirror::ERROR, hold()),
+        (mirror::ERROR, KnownStop::Saving.encode()),
         (DURABILITY, "fsync".to_owned()),
     ]
     .map(|(key, value)| (key.to_owned(), value))

@@ -6,7 +6,7 @@ use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{self, MirrorSource, MirrorState, origin_of};
 use odeon_model::{Offset, TopicId};
 
-use super::HELD;
+use crate::known_stop::KnownStop;
 use crate::topics::{Role, Side, marks};
 
 /// How the names of Connect's control topics start.
@@ -21,7 +21,7 @@ pub(super) enum State {
     Plain,
     Promoted,
     Copy,
-    /// A copy that is stopped with [`HELD`].
+    /// A copy that is stopped with [`KnownStop::Held`].
     Held,
     /// It was promoted from a third cluster, which may be the primary before it was rebuilt.
     ForeignPromoted,
@@ -46,7 +46,7 @@ pub(super) struct Half {
 impl Half {
     pub(super) fn of(side: &Side, other_cluster: &str) -> Self {
         let source = MirrorSource::of(&side.own).filter(|one| one.cluster_id == other_cluster);
-        let is_held = side.own.get(mirror::ERROR).is_some_and(|error| error == HELD);
+        let is_held = KnownStop::of(&side.own) == Some(KnownStop::Held);
         let state = match (MirrorState::of(&side.own), &source) {
             (None, _) => State::Plain,
             (Some(MirrorState::Promoted), Some(_)) => State::Promoted,

@@ -11,6 +11,7 @@ use super::marks::{self, Role};
 use super::settings::Desired;
 use super::{primary, unwritten};
 use crate::copier::{Assignment, Schemas};
+use crate::known_stop::KnownStop;
 use crate::progress::request_problem;
 use crate::{MirrorConfig, MirrorError, MirroredTopic, SCHEMAS, problem, remedy};
 
@@ -183,14 +184,12 @@ impl Planner<'_> {
                 cause: "the source's topic was deleted",
                 remedy: remedy::SOURCE_DELETED,
             },
-            (.., Ok(Some(source))) if source.id != followed => Step::Stop {
-                cause: "the source's topic was deleted and recreated",
-                remedy: if self.config.is_failback {
-                    remedy::STANDBY_RECREATED
-                } else {
-                    remedy::SOURCE_RECREATED
-                },
-            },
+            (.., Ok(Some(source))) if source.id != followed => {
+                let stop = KnownStop::StandbyRecreated.stop();
+                let remedy =
+                    if self.config.is_failback { stop.remedy } else { remedy::SOURCE_RECREATED };
+                Step::Stop { cause: stop.cause, remedy }
+            }
             (.., Ok(Some(source))) if source.partition_count < copy.partition_count => Step::Stop {
                 cause: "the source's topic has fewer partitions than the copy",
                 remedy: remedy::SOURCE_LOST_RECORDS,

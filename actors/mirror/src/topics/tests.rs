@@ -203,9 +203,9 @@ fn the_stored_settings_of_a_copy_keep_their_form() {
         assert_eq!(mark, "was.compacted,standby");
     }
 
-    assert_eq!(mirror::join_error("a", "b"), "a. Remedy: b");
-    assert_eq!(mirror::split_error("a. Remedy: b"), ("a", "b"));
-    assert_eq!(mirror::split_error("a").0, "a");
+    assert_eq!(mirror::MirrorStop::new("a", "b").encode(), "a. Remedy: b");
+    assert_eq!(mirror::MirrorStop::decode("a. Remedy: b"), mirror::MirrorStop::new("a", "b"));
+    assert_eq!(mirror::MirrorStop::decode("a").cause, "a");
 }
 
 #[test]

@@ -14,16 +14,14 @@ use super::plan::Side;
 use super::settings::is_chosen_locally;
 use super::{SHORT_INTERVAL, planner, survey};
 use crate::endpoint::LATEST;
+use crate::known_stop::KnownStop;
 use crate::positions::transitions::{self, Release};
 use crate::promote::hand_over::REGISTRY_OWNER;
 use crate::target::partitions;
 use crate::{Mirror, MirroredTopic};
 
-/// The value of [`ERROR`] during the check. It is stored, so it must not change.
-const FENCED: &str = "the copier is checking that the topic is empty. Remedy: run the copier";
-
 pub(super) fn is_fenced(copy: &Side) -> bool {
-    copy.own.get(ERROR).is_some_and(|error| error == FENCED)
+    KnownStop::of(&copy.own) == Some(KnownStop::Fenced)
 }
 
 pub(super) async fn is_empty(
@@ -42,8 +40,11 @@ pub(super) async fn is_empty(
 
 pub(super) async fn fence(mirror: &Mirror, name: &str, source: &Side) -> Result<(), ClientError> {
     let source = planner(mirror).source_of(source).to_string();
-    let changes =
-        [set(STATE, MirrorState::Copying.name()), set(SOURCE, &source), set(ERROR, FENCED)];
+    let changes = [
+        set(STATE, MirrorState::Copying.name()),
+        set(SOURCE, &source),
+        set(ERROR, &KnownStop::Fenced.encode()),
+    ];
     alter(mirror, name, &changes).await
 }
 

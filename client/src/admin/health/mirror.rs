@@ -6,8 +6,8 @@ use std::time::Duration;
 use odeon_model::ErrorCode;
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{
-    ERROR, MirrorProblem, MirrorReport, MirrorSource, MirrorState, REPORT_TOPIC, SOURCE, STATE,
-    split_error,
+    ERROR, MirrorProblem, MirrorReport, MirrorSource, MirrorState, MirrorStop, REPORT_TOPIC,
+    SOURCE, STATE,
 };
 
 use super::problems::{list, problem};
@@ -107,7 +107,7 @@ fn lines(
             copies.sealed.push(topic);
         } else if let Some(error) = settings.get(ERROR) {
             stopped.insert(topic);
-            let (cause, remedy) = split_error(error);
+            let MirrorStop { cause, remedy } = MirrorStop::decode(error);
             stop_lines.push(format!(
                 "The mirror has stopped copying the topic {topic}: {}. Remedy: {}.",
                 clause(cause),

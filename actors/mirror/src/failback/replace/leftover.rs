@@ -10,8 +10,9 @@ use super::steps::{NAME_CHARS, Replacement, history_name};
 use super::{Records, is_read_only};
 use crate::failback::save::topic::Topic;
 use crate::failback::save::{
-    HISTORY_PREFIX, OF_TOPIC, Report, first_missing, hold, save, saved_name, transfer,
+    HISTORY_PREFIX, OF_TOPIC, Report, first_missing, save, saved_name, transfer,
 };
+use crate::known_stop::KnownStop;
 use crate::positions::groups::state_change;
 use crate::topics::Side;
 use crate::topics::marks::{REPLACES, entries, lists};
@@ -183,7 +184,7 @@ impl Leftover {
         let is_fresh = is_read_only(&topic.side)
             && lists(&topic.side.own, &format!("{REPLACES}{}", self.replaced));
         if is_fresh {
-            let stop = (mirror::ERROR.to_owned(), Some(hold()));
+            let stop = (mirror::ERROR.to_owned(), Some(KnownStop::Saving.encode()));
             topic.alter(vec![state_change(MirrorState::Copying), stop]).await?;
         }
         let (logs, copies) = (spare.logs().await?, topic.logs().await?);

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::SCHEMAS;
 use crate::failback::save::topic::Topic;
-use crate::failback::save::{DURABILITY, OF_TOPIC, hold, saved_name};
+use crate::failback::save::{DURABILITY, OF_TOPIC, saved_name};
+use crate::known_stop::KnownStop;
 use crate::topics::marks::{REPLACES, lists};
 use crate::topics::take_over::Forks;
 use crate::topics::take_over::fork::{align, before_transactions};
@@ -37,7 +38,7 @@ pub(super) struct Plan {
 }
 
 pub(super) fn is_stopped_by_copier(copy: &Side) -> bool {
-    copy.own.get(mirror::ERROR).is_some_and(|error| *error != hold())
+    copy.own.contains_key(mirror::ERROR) && KnownStop::of(&copy.own) != Some(KnownStop::Saving)
 }
 
 /// Whether a topic that continues at `ends` may miss tombstones, for which the copier would stop it.

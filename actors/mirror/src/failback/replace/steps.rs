@@ -10,9 +10,10 @@ use odeon_model::{ErrorCode, TopicId, TopicPartition};
 use super::plan::Plan;
 use crate::failback::save::topic::{Topic, changed};
 use crate::failback::save::{
-    DURABILITY, HISTORY_PREFIX, Report, acls, hold, marks, save, saved_name, transfer, verify,
+    DURABILITY, HISTORY_PREFIX, Report, acls, marks, save, saved_name, transfer, verify,
 };
 use crate::failback::transactions::end_unwritten;
+use crate::known_stop::KnownStop;
 use crate::positions::coordinators::{Coordinators, Group, Kind, Positions};
 use crate::positions::requests::retry;
 use crate::status::MirroredGroup;
@@ -131,7 +132,7 @@ impl Replacement {
         self.copy_positions(&self.history, &fresh, report).boxed().await?;
         fresh.alter(vec![(DURABILITY.to_owned(), plan.durability.clone())]).await?;
         self.history.delete_with_acls().await?;
-        if fresh.side.own.get(mirror::ERROR) == Some(&hold()) {
+        if KnownStop::of(&fresh.side.own) == Some(KnownStop::Saving) {
             fresh.alter(vec![(mirror::ERROR.to_owned(), None)]).await?;
         }
         Ok(())
