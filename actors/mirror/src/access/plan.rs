@@ -17,25 +17,37 @@ use crate::comparison::Findings;
 use crate::status::{MirroredGroup, Missing};
 use crate::{Mirror, MirrorConfig, MirroredTopic, problem};
 
-/// Why a change of a rule is not copied, and the remedy.
-type Reason = (&'static str, &'static str);
+/// Why a change of a rule is not copied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    LocksOut,
+    Promoted,
+    Revoked,
+    Restored,
+}
 
-const LOCKS_OUT: Reason = (
-    "it could lock out the copier or an administrator of the target",
-    "add them to the target's super.users, or make the change there yourself",
-);
-const PROMOTED: Reason = (
-    "it applies to a promoted topic or group, or to an application that may use one",
-    "make the change at the target yourself if it is meant for both clusters",
-);
-const REVOKED: Reason = (
-    "the target had this rule, and has revoked or lost it",
-    "if it is revoked, remove it at the source too; otherwise add it at the target",
-);
-const RESTORED: Reason = (
-    "it widens access, and appeared when the source may have been restored",
-    "undo it at the source, or make it at the target yourself if it is intended",
-);
+impl Reason {
+    fn cause_and_remedy(self) -> (&'static str, &'static str) {
+        match self {
+            Self::LocksOut => (
+                "it could lock out the copier or an administrator of the target",
+                "add them to the target's super.users, or make the change there yourself",
+            ),
+            Self::Promoted => (
+                "it applies to a promoted topic or group, or to an application that may use one",
+                "make the change at the target yourself if it is meant for both clusters",
+            ),
+            Self::Revoked => (
+                "the target had this rule, and has revoked or lost it",
+                "if it is revoked, remove it at the source too; otherwise add it at the target",
+            ),
+            Self::Restored => (
+                "it widens access, and appeared when the source may have been restored",
+                "undo it at the source, or make it at the target yourself if it is intended",
+            ),
+        }
+    }
+}
 
 pub(super) type Entity = BTreeMap<String, Option<String>>;
 /// A quota has its limit as the value.
@@ -345,12 +357,12 @@ impl Plan {
             plan.unenforced.extend(deny.filter(|_| is_missing || !protection.is_enforced).cloned());
             match rule.acl() {
                 Some(acl) if is_missing && scope.has_promoted(acl) => {
-                    plan.withheld.push((rule.clone(), PROMOTED))
+                    plan.withheld.push((rule.clone(), Reason::Promoted))
                 }
                 Some(acl)
                     if is_missing && (is_vital(acl, Deny) || protection.closes(acl, &own)) =>
                 {
-                    plan.withheld.push((rule.clone(), LOCKS_OUT))
+                    plan.withheld.push((rule.clone(), Reason::LocksOut))
                 }
                 Some(acl)
                     if is_missing
@@ -358,10 +370,10 @@ impl Plan {
                         && was_removed(rule.key())
                         && !scope.grants_again(acl) =>
                 {
-                    plan.withheld.push((rule.clone(), REVOKED))
+                    plan.withheld.push((rule.clone(), Reason::Revoked))
                 }
                 _ if is_missing && !rule.is_grant() && moved.uses(rule, scope) => {
-                    plan.withheld.push((rule.clone(), PROMOTED))
+                    plan.withheld.push((rule.clone(), Reason::Promoted))
                 }
                 // It stays the target's own, so it is never removed.
                 Some(acl) if !is_missing && is_vital(acl, Allow) => {}
@@ -382,13 +394,13 @@ impl Plan {
                     _ => plan.extra.extend(acl.cloned()),
                 },
                 Some(acl) if is_own && is_vital(acl, Allow) => {
-                    plan.withheld.push((rule.clone(), LOCKS_OUT))
+                    plan.withheld.push((rule.clone(), Reason::LocksOut))
                 }
                 Some(acl) if scope.has_promoted(acl) => {
-                    plan.withheld.push((rule.clone(), PROMOTED))
+                    plan.withheld.push((rule.clone(), Reason::Promoted))
                 }
                 acl if (acl.is_none() || rule.is_grant()) && moved.uses(rule, scope) => {
-                    plan.withheld.push((rule.clone(), PROMOTED))
+                    plan.withheld.push((rule.clone(), Reason::Promoted))
                 }
                 _ => plan.remove.extend([(rule.clone(), None)]),
             }
@@ -416,7 +428,7 @@ impl Plan {
         if scope.is_finished || ends_writes {
             self.closing.push(rule.clone());
         } else {
-            self.withheld.push((rule.clone(), PROMOTED));
+            self.withheld.push((rule.clone(), Reason::Promoted));
         }
     }
 
@@ -445,7 +457,7 @@ impl Plan {
         self.hold(&marked, false);
         let keys = BTreeSet::from_iter(marked.iter().map(Rule::held_key));
         self.forget.retain(|key| !keys.contains(key));
-        self.withheld.extend(marked.into_iter().map(|rule| (rule, RESTORED)));
+        self.withheld.extend(marked.into_iter().map(|rule| (rule, Reason::Restored)));
     }
 
     pub(super) fn report_withheld(&self, findings: &mut Findings) {
@@ -454,12 +466,12 @@ impl Plan {
                 Rule::Acl(acl) => ("ACL", format!("acls:{}", acl.principal)),
                 Rule::Quota(..) => ("quota", "quotas:promoted".to_owned()),
             };
-            if *reason == REVOKED && !findings.accepts(&name) {
+            if *reason == Reason::Revoked && !findings.accepts(&name) {
                 name = name.replacen("acls", "grant", 1);
             }
-            let cause =
-                format!("the change of the {noun} `{rule}` is not copied, because {}", reason.0);
-            findings.block(&name, problem(None, cause, reason.1));
+            let (cause, remedy) = reason.cause_and_remedy();
+            let cause = format!("the change of the {noun} `{rule}` is not copied, because {cause}");
+            findings.block(&name, problem(None, cause, remedy));
         }
     }
 
