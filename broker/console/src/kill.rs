@@ -36,7 +36,7 @@ pub(super) async fn kill(
             .json(json!({"error": "requests from web pages are not allowed to kill actors"}));
     }
     if !sources.may_kill {
-        let error = "killing actors is disabled: odeon.developer.kill.actors is not set";
+        let error = "killing actors is disabled; start the node with --set odeon.developer.kill.actors=true";
         return HttpResponse::Forbidden().json(json!({"error": error}));
     }
     let path = asked.actor.trim_matches('/');

@@ -210,7 +210,6 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     let explain = |error| {
         let is_image = environment.is_image || args.container;
         permissions::explain(&error, &metadata_dir, &log_dirs, is_image)
-            .or_else(|| missing_secret(&error).filter(|_| is_image))
             .unwrap_or_else(|| failed_start(error))
     };
     let mut node = tokio::select! {
@@ -242,9 +241,7 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     }
     let signal = tokio::select! {
         ended = node.ended() => {
-            return ended.map_err(|error| {
-                Failure::new(format!("the node stopped unexpectedly: {}", first_cause(&error.to_string())))
-            });
+            return ended.map_err(|error| Failure::new(format!("the node stopped unexpectedly: {error}")));
         }
         signal = interrupts.next() => signal,
         () = orphaned(parent), if args.ephemeral => "parent process exited",
@@ -302,13 +299,6 @@ fn is_taken(error: &std::io::Error) -> bool {
 /// What `acks=all` means on this node, unless a topic overrides it.
 fn durability(config: &BrokerConfig) -> Durability {
     TopicConfig::resolve(&ConfigMap::new(), config.layers()).durability
-}
-
-/// Adds the variable's name to the error of a container that lacks the cluster secret.
-fn missing_secret(error: &NodeError) -> Option<Failure> {
-    let text = error.to_string();
-    let hint = "Give every node the same secret in KAFKA_ODEON_CLUSTER_SECRET.";
-    text.contains("need a shared odeon.cluster.secret").then(|| Failure::usage(text).hint(hint))
 }
 
 pub(super) fn failed_start(error: NodeError) -> Failure {
@@ -414,24 +404,4 @@ fn kafka_ready_text(node: &Node) -> String {
 
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
-}
-
-/// Returns why an actor failed to start, without what its supervisors added. The log has the whole text.
-fn first_cause(mut reason: &str) -> &str {
-    while let Some((_, cause)) = reason
-        .strip_suffix('\'')
-        .and_then(|rest| rest.split_once("Actor panicked during startup '"))
-    {
-        reason = cause;
-    }
-    reason
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn a_failure_is_shown_without_its_supervisors() {
-        let nested = "'Ground': Actor panicked during startup ''Storage': Actor panicked during startup 'no 'a'''";
-        assert_eq!(super::first_cause(nested), "no 'a'");
-    }
 }

@@ -66,9 +66,6 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
     });
     Err(match status {
         401 => failure.hint(client.login_hint("Use --command-config to log in.")),
-        403 if error.is_some_and(|error| error.contains("odeon.developer")) => {
-            failure.hint("Start the node with --set odeon.developer.kill.actors=true.")
-        }
         404 if error.is_some() => failure.hint(format!("{url}/tree lists the actors.")),
         _ => failure,
     })

@@ -118,7 +118,10 @@ impl<'a> Rules<'a> {
             credentials =
                 self.without_secret(listener, is_controller_listener, tls).map_err(|need| {
                     match self.secrets.is_empty() {
-                        true => format!("{need}; generate one with `openssl rand -hex 32`"),
+                        true => format!(
+                            "{need}; generate one with `openssl rand -hex 32`, and give it to every node (in a \
+                             container, as KAFKA_ODEON_CLUSTER_SECRET)"
+                        ),
                         false => format!("{PREVIOUS} is empty, but {need}"),
                     }
                 })?;
