@@ -39,9 +39,16 @@ impl Goal {
         }
     }
 
-    /// The beginning of the Balancer's problem while this goal is blocked.
-    pub fn problem_prefix(&self) -> String {
-        format!("The goal {} cannot proceed.", self.name())
+    /// Encodes the Balancer's problem while this goal is blocked. Its status has only texts, and every release
+    /// recognizes this one by its beginning.
+    pub fn encode_problem(&self, detail: &str) -> String {
+        format!("The goal {} cannot proceed. {detail}", self.name())
+    }
+
+    /// Returns the detail of the Balancer's problem that says that this goal is blocked, if there is one.
+    pub fn decode_problem<'a>(&self, problems: &'a [String]) -> Option<&'a str> {
+        let start = self.encode_problem("");
+        problems.iter().find_map(|problem| problem.strip_prefix(&start))
     }
 }
 
@@ -78,4 +85,17 @@ pub struct Goals {
     /// The sequence number and the rate of the latest [`GoalRequest::Throttle`] for all moves. A command that sees it
     /// change uses that rate for its further batches.
     pub last_throttle: Option<(u64, u64)>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_keeps_its_released_text_and_belongs_to_one_goal() {
+        let problems = ["The goal drain:12 cannot proceed. It waits.".to_owned()];
+        assert_eq!(Goal::Drain(12).encode_problem("It waits."), problems[0]);
+        assert_eq!(Goal::Drain(12).decode_problem(&problems), Some("It waits."));
+        assert_eq!(Goal::Drain(1).decode_problem(&problems), None);
+    }
 }

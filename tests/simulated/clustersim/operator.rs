@@ -174,7 +174,9 @@ impl Operator {
         loop {
             let pause = Duration::from_millis(self.rng.below(700));
             self.cluster.clock().sleep(pause).await;
-            self.act(self.rng.one_of(actions)).await;
+            if let Some(action) = self.rng.any(actions) {
+                self.act(action).await;
+            }
         }
     }
 
@@ -448,12 +450,7 @@ impl Operator {
             .controller()
             .and_then(|id| self.cluster.with_node(id, |node| node.handle().balancer.get()));
         for one in goals::list(&image).pending {
-            let prefix = one.goal.problem_prefix();
-            if status
-                .iter()
-                .flat_map(|status| &status.problems)
-                .any(|text| text.starts_with(&prefix))
-            {
+            if status.iter().any(|status| one.goal.decode_problem(&status.problems).is_some()) {
                 if let Goal::Drain(node) = one.goal {
                     self.intent().excluded.remove(&node);
                 }

@@ -14,7 +14,7 @@ use crate::balancer::cluster::Obstacle;
 use crate::balancer::plan::{explain, explain_shortage, list};
 use crate::balancer_moves::{Key, Step};
 use crate::goals;
-use crate::impaired_disks::substitute;
+use crate::impaired_disks::prevents_election;
 use crate::placement::{
     self, DECOMMISSION_MAX_PERCENT, Level, Nodes, Placement, REBALANCE_MAX_PERCENT, Shortage,
 };
@@ -158,12 +158,11 @@ impl Memory {
         }
         let advances = blocked.values().map(Vec::len).sum::<usize>() < count;
         if let Some((cause, names)) = blocked.pop_first().filter(|_| !advances) {
-            round.problems.push(format!(
-                "{} It waits for {}. {cause}. `odeon cluster goals --cancel {}` gives it up.",
-                goal.problem_prefix(),
+            round.problems.push(goal.encode_problem(&format!(
+                "It waits for {}. {cause}. `odeon cluster goals --cancel {}` gives it up.",
                 list(names),
                 goal.name()
-            ));
+            )));
         }
         advances
     }
@@ -315,8 +314,7 @@ impl Round<'_> {
                 && *id != image.leader
                 && image.isr.contains(id)
                 && self.is_usable(index, *id)
-                && (drained.contains(&image.leader)
-                    || substitute(&self.inputs.image, topic, image, *id, drained).is_none())
+                && !prevents_election(&self.inputs.image, topic, image, *id, drained)
         })
     }
 

@@ -37,8 +37,7 @@ pub(in crate::cli) async fn run(args: GoalsArgs) -> Result<(), Failure> {
     }
     let problems = mover.problems().await?;
     let rows = goals.pending.iter().map(|one| {
-        let prefix = one.goal.problem_prefix();
-        let problem = problems.iter().find_map(|text| text.strip_prefix(&prefix)).map(str::trim);
+        let problem = one.goal.decode_problem(&problems);
         let factor = match &one.goal {
             Goal::ReplicationFactor { factor, .. } => Some(*factor),
             _ => None,
@@ -179,10 +178,10 @@ impl Mover {
             if all.pending.is_empty() {
                 return Ok(());
             }
-            let is_own =
-                |text: &String| goals.iter().any(|goal| text.starts_with(&goal.problem_prefix()));
             let now = self.clock.monotonic();
-            match self.problems().await?.into_iter().find(is_own) {
+            let problems = self.problems().await?;
+            let blocked = |goal: &Goal| Some(goal.encode_problem(goal.decode_problem(&problems)?));
+            match goals.iter().find_map(blocked) {
                 Some(problem) if now >= unblocked_at + timeout => {
                     return Err(Failure::new(problem)
                         .hint("The goal stays pending, and continues as soon as it can."));
@@ -200,7 +199,7 @@ impl Mover {
                             let has_copy = replicas.iter().any(|id| !one.from.contains(id));
                             replicas != one.from
                                 && replicas.len() == one.to.len()
-                                && (has_copy || one.added().next().is_none())
+                                && (has_copy || !one.adds_replica())
                         })
                 });
                 unfinished = rest;
