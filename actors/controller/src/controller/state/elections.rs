@@ -394,9 +394,7 @@ fn check_preferred(
         format!("Node {id} cannot use the remote store, so it could not serve the whole partition.")
     } else if is_drained && current.isr.iter().any(is_better) {
         format!("Node {id} is drained, and another replica can lead.")
-    } else if !drained.contains(&current.leader)
-        && impaired_disks::substitute(image, topic, current, id, drained).is_some()
-    {
+    } else if impaired_disks::prevents_election(image, topic, current, id, drained) {
         format!("The disk of node {id} is slow or full, and another replica can lead.")
     } else {
         return Ok(());
