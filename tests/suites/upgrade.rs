@@ -54,6 +54,7 @@ impl Release {
     const THIRD: Self = Self { commit: "205f46aa", has_services: true, has_features: true };
     const FOURTH: Self = Self { commit: "c33607ad", ..Self::THIRD };
     const FIFTH: Self = Self { commit: "d7520ae2", ..Self::THIRD };
+    const SIXTH: Self = Self { commit: "86b62a3d", ..Self::THIRD };
 
     /// The release of [`released_binary`]. The first two print the same version, so their commands tell them apart.
     pub fn of_binary() -> Self {
@@ -65,6 +66,7 @@ impl Release {
             Some("0.1.1") => Self::THIRD,
             Some("0.1.2") => Self::FOURTH,
             Some("0.1.3") => Self::FIFTH,
+            Some("0.1.4") => Self::SIXTH,
             _ => panic!("not a release: {version}"),
         }
     }
@@ -170,6 +172,11 @@ fn a_cluster_opens_the_data_and_the_tiered_store_of_c33607ad() {
 #[test]
 fn a_cluster_opens_the_data_and_the_tiered_store_of_d7520ae2() {
     open_fixture(Release::FIFTH);
+}
+
+#[test]
+fn a_cluster_opens_the_data_and_the_tiered_store_of_86b62a3d() {
+    open_fixture(Release::SIXTH);
 }
 
 fn open_fixture(release: Release) -> ClusterProcess {
