@@ -296,7 +296,8 @@ impl Runner {
         })
     }
 
-    /// The command has `odeon` for the node, its data directory in `$DATA`, and the servers' in `$SERVERS`.
+    /// The command has `odeon` for the node, its data directory in `$DATA`, the servers' in `$SERVERS`, and the manual
+    /// in `$DOCS`.
     fn shell(&self, command: &str) -> Result<Vec<String>, String> {
         let output = Command::new("sh")
             .args(["-ec", &format!("odeon() {{ \"$BINARY\" \"$@\"; }}; {command}")])
@@ -306,6 +307,7 @@ impl Runner {
             .env("ODEON_CONNECT_URL", &self.odeon.urls[0])
             .env("DATA", self.odeon.directory.file("data-0"))
             .env("SERVERS", harness::installed(""))
+            .env("DOCS", concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs"))
             .output()
             .unwrap();
         let lines = String::from_utf8_lossy(&output.stdout).lines().map(String::from).collect();

@@ -1,7 +1,7 @@
 //! Keeps `pk.mode=kafka` from overwriting the rows of an earlier topic with the same name.
 //!
-//! The table's comment has the ids of its topics, so that they outlast the connector and end with the table. If the
-//! comment cannot take an id, a connector overwrites only the rows that it has written itself.
+//! The table's comment has the ids of its topics, so that they outlast the connector and end with the table. Without
+//! the id there, a connector overwrites only the rows that it has written itself.
 
 use odeon_connect::{ConnectError, SinkRecord, TaskContext};
 
@@ -52,10 +52,28 @@ pub(super) async fn check(
         None if comment.is_empty() => format!("{PREFIX} {own}"),
         None => comment.replacen(PREFIX, &format!("{PREFIX} {own}"), 1),
     };
-    let fits = new != comment && new.len() <= MAX_COMMENT_BYTES;
-    if fits && write_comment(database, table, &new).await? {
-        return Ok(());
+    // A connector from before 0.1.4 resumes among its own rows, and has stored nothing that shows it.
+    let is_resumed = record.original().offset > log.offsets.start;
+    if !is_resumed {
+        check_unmarked(database, change, record, &own, task).await?;
     }
+    let fits = new != comment && new.len() <= MAX_COMMENT_BYTES;
+    let is_stored = fits && write_comment(database, table, &new).await?;
+    if is_resumed && !is_stored {
+        check_unmarked(database, change, record, &own, task).await?;
+    }
+    Ok(())
+}
+
+/// For a table whose comment lacks the word `own`: fails before rows of another connector are overwritten.
+async fn check_unmarked(
+    database: &mut Database,
+    change: &Change,
+    record: &SinkRecord,
+    own: &str,
+    task: &TaskContext,
+) -> SqlResult<()> {
+    let (table, topic) = (&change.table, &record.original().partition.topic);
     let first = first_offset(record, &table.name, task).await?;
     if first.is_some_and(|first| first <= record.original().offset) {
         return Ok(());
@@ -73,8 +91,7 @@ pub(super) async fn check(
             tracing::warn!(
                 connector = task.connector(),
                 table = ?table.name.to_string(),
-                "SQL sink can neither read the table nor store the topic's id in its comment, so it may overwrite \
-                 the rows of an earlier topic with the same name"
+                "SQL sink may not read the table, so it may overwrite the rows of an earlier topic with the same name"
             );
             Ok(())
         }
