@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use odeon_connect::copies;
 use odeon_connect_copy::names;
+use odeon_connect_copy::settings::MAX_REQUESTED;
 use odeon_kernel::{Blocking, Clock, SystemClock};
 use serde_json::{Value, json};
 
@@ -28,8 +29,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// When an idle copy first gets a request again that has no result.
 const REPEAT_AFTER: Duration = Duration::from_secs(30);
-/// This many names fit into a signal.
-const MAX_REQUESTED: usize = 50;
 const EXIT_DIFFERENT: u8 = 3;
 const EXIT_INCOMPLETE: u8 = 4;
 

@@ -8,6 +8,9 @@ use odeon_connect_sql::capture;
 
 use crate::names;
 
+/// The most tables in one request for a pass, which keeps it within the size of a signal.
+pub const MAX_REQUESTED: usize = 50;
+
 const CONVERTER: &str = "ByteArrayConverter";
 const CONVERTER_KEYS: [&str; 2] = ["key.converter", "value.converter"];
 
@@ -91,6 +94,11 @@ pub fn connectors(plan: &Plan) -> [(String, BTreeMap<String, String>); 2] {
         (names::source_connector(&plan.name), configuration("CopySource", &plan.source, source)),
         (names::sink_connector(&plan.name), configuration("CopySink", &plan.target, sink)),
     ]
+}
+
+/// The default of `verify.interval.ms`, on which both connectors must agree.
+pub(crate) fn one_day() -> u64 {
+    86_400_000
 }
 
 /// Rejects the settings with which the worker would change, skip or repeat messages.

@@ -26,7 +26,7 @@ use serde::Deserialize;
 
 use crate::checks;
 use crate::names;
-use crate::settings::check_fixed;
+use crate::settings::{MAX_REQUESTED, check_fixed, one_day};
 use copier::Copier;
 use state::State;
 use status::View;
@@ -38,8 +38,6 @@ const TICK: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the request for a repair is repeated.
 const REQUEST_INTERVAL: Duration = Duration::from_secs(60);
-/// The most tables in one request, which keeps it within the size of a signal.
-const MAX_REQUESTED: usize = 50;
 
 /// Writes, verifies and repairs the target of a database copy. `odeon copy create` configures it.
 #[derive(Deserialize, JsonSchema)]
@@ -65,10 +63,6 @@ pub(crate) struct Config {
     /// How often the source verifies each table. A verification is reported as overdue after twice this time.
     #[serde(default = "one_day")]
     verify_interval_ms: u64,
-}
-
-fn one_day() -> u64 {
-    86_400_000
 }
 
 /// The table of one topic.

@@ -14,7 +14,7 @@ use odeon_connect_sql::direct::Connection;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::settings::check_fixed;
+use crate::settings::{check_fixed, one_day};
 use crate::{checks, names};
 
 const URL_KEY: &str = "connection.url";
@@ -69,10 +69,6 @@ pub(crate) struct Config {
 enum Dialect {
     Postgres,
     Mysql,
-}
-
-fn one_day() -> u64 {
-    86_400_000
 }
 
 impl Config {
