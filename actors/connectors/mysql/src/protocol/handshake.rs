@@ -44,8 +44,8 @@ pub(super) async fn log_in(mut packets: Packets, settings: &Settings) -> Result<
     response.push(UTF8MB4);
     response.extend([0; 23]);
     if is_secure {
-        let connector =
-            TlsConnector::from(tls.shared_client_config().map_err(ConnectError::fatal)?);
+        let unusable = |error| ConnectError::fatal(error).with_database_cause(DatabaseCause::Tls);
+        let connector = TlsConnector::from(tls.shared_client_config().map_err(unusable)?);
         let name = ServerName::try_from(settings.host.clone()).map_err(ConnectError::fatal)?;
         packets.write(&response).await?;
         packets = Box::pin(packets.upgrade(|stream| connector.connect(name, stream))).await?;
