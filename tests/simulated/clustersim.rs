@@ -102,8 +102,8 @@ enum Plant {
     IgnoredSyncs,
 }
 
-/// Runs a seed. With `record`, the outcome contains its history.
-fn run(seed: u64, record: bool, planted: Option<Plant>, suite: Suite) -> Outcome {
+/// Runs a seed. Only the swarm uses `setup`. With `record`, the outcome contains its history.
+fn run(seed: u64, suite: Suite, setup: Setup, planted: Option<Plant>, record: bool) -> Outcome {
     let _injected = match planted {
         Some(Plant::Bug(bug)) => Some(sim::plant(bug)),
         _ => None,
@@ -118,7 +118,7 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, suite: Suite) -> Outcome
         let (clock, rng, history) = parts;
         let task = match suite {
             Suite::Swarm => {
-                return swarm(World::new(Setup::new(seed), &clock, &rng, &history), planted).await;
+                return swarm(World::new(setup, &clock, &rng, &history), planted).await;
             }
             Suite::Failback => return Box::pin(mirror::failback::run(clock, rng, history)).await,
             Suite::Copies => spawn(Box::pin(tiering::copies::run(clock, rng, history))),

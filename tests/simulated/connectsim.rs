@@ -1,6 +1,6 @@
 //! Connect workers on a simulated cluster: failover, zombies and reconfiguration from a seed.
 //!
-//! `ODEON_KEEP_ENV=1 ODEON_CONNECT_SEEDS=FIRST..END` runs other seeds than the default ones.
+//! `cargo xtask sim --suite connect` runs many seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,6 +22,7 @@ use connectors::{INPUTS, TOPIC, World};
 use process::Process;
 
 use crate::client_machine::{Mode, observer};
+use crate::seeds;
 
 /// How long anything may take once all faults have ended.
 const RECOVERY: Duration = Duration::from_secs(120);
@@ -260,12 +261,14 @@ fn run_seed(seed: u64) -> (Result<(), String>, Vec<connectors::Opened>) {
 
 #[test]
 fn no_seed_loses_or_repeats_a_record() {
-    let seeds = std::env::var("ODEON_CONNECT_SEEDS").unwrap_or_else(|_| "1..2".to_owned());
-    let (first, end) = seeds.split_once("..").expect("FIRST..END");
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    seeds::run_all(seeds::selected(1..2), |seed| {
         println!("seed {seed}");
         assert_eq!(run_seed(seed).0, Ok(()), "seed {seed}");
-    }
+    });
+    // Only `cargo xtask sim` runs the scenarios in which the searches find their bugs.
+    seeds::run_all(seeds::selected(0..0), |seed| {
+        assert_eq!((run_zombie(seed), run_sink_kills(seed)), (Ok(()), Ok(())), "seed {seed}");
+    });
 }
 
 #[test]
@@ -292,12 +295,27 @@ fn run_zombie(seed: u64) -> Result<(), String> {
     })
 }
 
+/// The worker of a sink task is killed while the sink has records that it has not flushed.
+fn run_sink_kills(seed: u64) -> Result<(), String> {
+    simulate(seed, async |mut simulation| {
+        for _ in 0..3 {
+            let name = simulation.until_all_run().await.remove("store-0").unwrap();
+            simulation.sleep_ms(1_500, 2_500).await;
+            let victim = simulation.workers.iter().position(|worker| worker.name == name).unwrap();
+            simulation.workers.remove(victim).kill();
+            simulation.start_worker().await;
+        }
+        simulation.check().await
+    })
+}
+
 /// Checks that the first seed that fails with `bug` shows the symptom, and passes without the bug.
 #[track_caller]
 fn find(bug: Bug, symptom: &str, run: fn(u64) -> Result<(), String>) {
     let planted = plant(bug);
-    let (seed, found) =
-        (0..20).find_map(|seed| Some((seed, run(seed).err()?))).expect("no seed finds the bug");
+    let (seed, found) = seeds::to_search()
+        .find_map(|seed| Some((seed, run(seed).err()?)))
+        .expect("no seed finds the bug");
     println!("{bug:?}, seed {seed}: {found}");
     assert!(found.contains(symptom), "{found}");
     drop(planted);
@@ -313,7 +331,7 @@ fn a_source_that_reads_its_positions_before_fencing_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_sink_that_commits_unflushed_offsets_is_found() {
-    find(Bug::CommitUnflushed, "the sink lost", |seed| run_seed(seed).0);
+    find(Bug::CommitUnflushed, "the sink lost", run_sink_kills);
 }
 
 #[test]

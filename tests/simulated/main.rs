@@ -10,5 +10,6 @@ mod connectsim;
 mod counted;
 mod mirrorsim;
 mod registrysim;
+mod seeds;
 mod streamsim;
 mod worker_pools;

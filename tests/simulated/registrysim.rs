@@ -1,6 +1,6 @@
 //! The schema registry on a simulated cluster, with kills, power loss and network partitions from a seed.
 //!
-//! `ODEON_KEEP_ENV=1 ODEON_REGISTRY_SEEDS=FIRST..END` runs other seeds than the default one.
+//! `cargo xtask sim --suite registry` runs many seeds.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,6 +12,8 @@ use odeon_kernel::sim::{self, Bug, SimClock, plant};
 use odeon_registry::{Request, Unrestricted};
 use odeon_tests::cluster::{ClusterBuilder, TestCluster};
 use serde_json::{Value, json};
+
+use crate::seeds;
 
 mod identity;
 mod topic;
@@ -160,12 +162,10 @@ fn run_seed(seed: u64) -> Result<(), String> {
 
 #[test]
 fn no_seed_loses_a_schema_or_gives_an_id_twice() {
-    let seeds = std::env::var("ODEON_REGISTRY_SEEDS").unwrap_or_else(|_| "0..1".to_owned());
-    let (first, end) = seeds.split_once("..").expect("FIRST..END");
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    seeds::run_all(seeds::selected(0..1), |seed| {
         println!("seed {seed}");
         assert_eq!(run_seed(seed), Ok(()), "seed {seed}");
-    }
+    });
 }
 
 #[test]
@@ -174,8 +174,8 @@ fn injected_bugs_are_found() {
         [(Bug::UnconditionalAppend, "two schemas"), (Bug::UnconfirmedLeader, "got 404")]
     {
         let _injected = plant(bug);
-        let found =
-            (0..20).find_map(|seed| run_seed(seed).err().filter(|error| error.contains(symptom)));
+        let found = seeds::to_search()
+            .find_map(|seed| run_seed(seed).err().filter(|error| error.contains(symptom)));
         assert!(found.is_some(), "no seed finds {bug:?}");
     }
 }

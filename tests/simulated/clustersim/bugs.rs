@@ -2,13 +2,16 @@
 //!
 //! A bug counts as found only if a seed fails with that bug's symptom, and passes without the bug.
 
+use std::fmt::Debug;
+
 use odeon_kernel::sim::Bug;
 
-use super::tests::number;
+use super::faults::Fault;
+use super::operator::Action;
+use super::rounds::Round;
+use super::tests::run_seed;
 use super::{Plant, Setup, Suite, features, run};
-
-/// The number of seeds that a search tries. Any change to a node's timing changes which seeds find a bug.
-const SEEDS_TO_FIND: u64 = 200;
+use crate::seeds::{self, RUNS_TO_FIND};
 
 /// The messages of the invariants that can be the first to report one kind of violation.
 type Symptom = &'static [&'static str];
@@ -31,31 +34,62 @@ impl From<Bug> for Plant {
     }
 }
 
-/// Searches the seeds from `first` on.
-fn find(planted: impl Into<Plant>, suite: Suite, first: u64, symptom: Symptom) {
-    search(planted.into(), suite, number("ODEON_SIM_FROM", first).., symptom);
+fn find(planted: impl Into<Plant>, suite: Suite, symptom: Symptom) {
+    search(planted.into(), suite, seeds::to_search().map(|seed| (seed, Setup::new(seed))), symptom);
 }
 
-/// Searches the seeds from `first` on that have the features which the bug needs, and lack those with a `!`.
-fn find_in_swarm(planted: impl Into<Plant>, needs: &str, first: u64, symptom: Symptom) {
-    let seeds = (number("ODEON_SIM_FROM", first)..).filter(|seed| {
-        let setup = Setup::new(*seed);
+/// Searches small clusters that have the [`features`] which the bug needs, and lack those with a `!`.
+///
+/// Each run has only the named round, actions and loads, and only the named faults if there are any. A large share of
+/// the runs then provokes the bug, whatever the nodes' timing is.
+fn find_in_swarm(planted: impl Into<Plant>, needs: &str, symptom: Symptom) {
+    let needs = Vec::from_iter(needs.split(' '));
+    let [round] = named(&Round::ALL, &needs)[..] else { panic!("{needs:?} must name one round") };
+    let (actions, faults) = (named(&Action::ALL, &needs), named(&Fault::ALL, &needs));
+    let narrow = |mut setup: Setup| {
+        let is_small = setup.nodes <= 4
+            && setup.idle_topics == 0
+            && !(setup.has_transactions || setup.has_limits || setup.awaits_disks)
+            && setup.has_groups == needs.contains(&"groups")
+            && setup.has_queue == needs.contains(&"queue");
+        // The seed must have chosen all that the bug needs. The rest is only taken away.
+        if !is_small || !setup.rounds.contains(&round) {
+            return None;
+        }
+        setup.rounds.fill(round);
+        setup.actions.retain(|action| actions.contains(action));
+        setup.faults.retain(|fault| faults.is_empty() || faults.contains(fault));
         let features = features::of(&setup, &setup.actions, &setup.faults);
-        needs.split(' ').all(|name| features[name.trim_start_matches('!')] != name.starts_with('!'))
-    });
-    search(planted.into(), Suite::Swarm, seeds, symptom);
+        let is_met = |name: &&str| features[name.trim_start_matches('!')] != name.starts_with('!');
+        needs.iter().all(is_met).then_some(setup)
+    };
+    let all = seeds::to_search().start..;
+    let runs = all.filter_map(|seed| Some((seed, narrow(Setup::new(seed))?)));
+    search(planted.into(), Suite::Swarm, runs.take(RUNS_TO_FIND), symptom);
 }
 
-fn search(planted: Plant, suite: Suite, seeds: impl Iterator<Item = u64>, symptom: Symptom) {
-    for seed in seeds.take(number("ODEON_SIM_FIND", SEEDS_TO_FIND) as usize) {
-        let Some(failure) = run(seed, false, Some(planted), suite).failure else {
+fn named<T: Copy + Debug>(all: &[T], names: &[&str]) -> Vec<T> {
+    all.iter().copied().filter(|item| names.contains(&format!("{item:?}").as_str())).collect()
+}
+
+fn search(
+    planted: Plant,
+    suite: Suite,
+    runs: impl Iterator<Item = (u64, Setup)>,
+    symptom: Symptom,
+) {
+    for (seed, setup) in runs {
+        let Some(failure) = run(seed, suite, setup.clone(), Some(planted), false).failure else {
             println!("{planted:?}: seed {seed} passes");
             continue;
         };
         println!("{planted:?}: seed {seed} fails with {failure}");
         if symptom.iter().any(|message| failure.contains(message)) {
-            let failure = run(seed, false, None, suite).failure;
-            assert_eq!(failure, None, "seed {seed} also fails without the bug");
+            assert!(
+                run_seed(seed, suite, setup).failure.is_none(),
+                "seed {seed} also fails without the bug; repeat it with cargo xtask sim --bugs NAME \
+                 --from {seed} --seeds 1"
+            );
             return;
         }
     }
@@ -68,7 +102,6 @@ fn a_watermark_that_counts_unsynced_followers_is_found() {
     find_in_swarm(
         Bug::UnsyncedFollowers,
         "redundant Faults AllNodesFail SlowDisk",
-        0,
         COMMITTED_RECORD_LOST,
     );
 }
@@ -76,23 +109,26 @@ fn a_watermark_that_counts_unsynced_followers_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn truncating_to_the_high_watermark_is_found() {
-    find_in_swarm(Bug::CutToWatermark, "redundant Faults SuccessorFails", 0, COMMITTED_RECORD_LOST);
+    find_in_swarm(
+        Bug::CutToWatermark,
+        "redundant Faults SuccessorFails slow-links",
+        COMMITTED_RECORD_LOST,
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn an_isr_change_from_an_old_epoch_is_found() {
-    find_in_swarm(
-        Bug::UncheckedEpochs,
-        "redundant Faults LeaderCutOff few-faults nodes=3-4",
-        0,
-        STALE_ISR,
-    );
+    find_in_swarm(Bug::UncheckedEpochs, "redundant Faults LeaderCutOff voters=3-5", STALE_ISR);
 }
 
 #[test]
 fn acknowledging_before_the_sync_is_found() {
-    find_in_swarm(Bug::EarlyAcknowledgement, "redundant", 0, &["would pass the leader's own log"]);
+    find_in_swarm(
+        Bug::EarlyAcknowledgement,
+        "redundant Calm",
+        &["would pass the leader's own log"],
+    );
 }
 
 #[test]
@@ -101,7 +137,6 @@ fn a_leader_that_serves_before_its_first_entry_is_found() {
     find_in_swarm(
         Bug::EagerLeader,
         "fast-elections voters=3-5 Faults ControllerFails",
-        0,
         METADATA_LOST,
     );
 }
@@ -112,7 +147,6 @@ fn lost_producer_state_is_found() {
     find_in_swarm(
         Bug::ForgottenProducers,
         "Faults AllNodesFail",
-        0,
         &["is there twice", "comes behind", "in sequence got"],
     );
 }
@@ -123,7 +157,6 @@ fn a_leader_that_outlives_its_lease_is_found() {
     find_in_swarm(
         Bug::UncheckedLease,
         "voters=3-5 fast-elections Faults ControllerFails",
-        0,
         &["still leads in term"],
     );
 }
@@ -131,25 +164,29 @@ fn a_leader_that_outlives_its_lease_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_coordinator_that_responds_before_the_commit_is_found() {
-    find_in_swarm(Bug::EarlyCommit, "groups redundant Faults LeaderCutOff", 0, &["is committed,"]);
+    find_in_swarm(
+        Bug::EarlyCommit,
+        "groups redundant Faults LeaderCutOff voters=3-5",
+        &["is committed,"],
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_restarted_leader_that_truncates_within_its_epoch_is_found() {
-    find_in_swarm(Bug::RestartAfterCut, "redundant Faults UnsyncedLeader", 0, &["and ends at"]);
+    find_in_swarm(Bug::RestartAfterCut, "redundant Faults UnsyncedLeader", &["and ends at"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_new_process_in_its_predecessors_epochs_is_found() {
-    find_in_swarm(Bug::KeptEpoch, "Faults AllNodesFail", 0, &["is led by"]);
+    find_in_swarm(Bug::KeptEpoch, "Faults AllNodesFail", &["is led by"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_follower_whose_position_is_dropped_is_found() {
-    find_in_swarm(Bug::UnheardReplica, "Reassign slow-links", 0, &["lacks replicas"]);
+    find_in_swarm(Bug::UnheardReplica, "Calm Reassign slow-links nodes=3-4", &["lacks replicas"]);
 }
 
 #[test]
@@ -157,8 +194,7 @@ fn a_follower_whose_position_is_dropped_is_found() {
 fn compaction_that_drops_tombstones_immediately_is_found() {
     find_in_swarm(
         Bug::EagerTombstones,
-        "compaction tombstones=long redundant",
-        0,
+        "Calm compaction tombstones=long redundant busy",
         &["is removed early"],
     );
 }
@@ -166,31 +202,31 @@ fn compaction_that_drops_tombstones_immediately_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_partition_that_two_consumers_work_on_is_found() {
-    find_in_swarm(Bug::EagerHandover, "groups", 0, &["owners.len() <= 1"]);
+    find_in_swarm(Bug::EagerHandover, "Calm groups", &["owners.len() <= 1"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_disk_that_does_not_sync_is_found() {
-    find_in_swarm(Plant::IgnoredSyncs, "journal=off Faults PowerLoss", 0, SYNCED_BYTES_LOST);
+    find_in_swarm(Plant::IgnoredSyncs, "journal=off Faults PowerLoss", SYNCED_BYTES_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_recovery_that_trusts_pages_whose_sync_failed_is_found() {
-    find_in_swarm(Bug::TrustedPageCache, "journal=off Faults FailedSync", 0, SYNCED_BYTES_LOST);
+    find_in_swarm(Bug::TrustedPageCache, "journal=off Faults FailedSync", SYNCED_BYTES_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_journal_that_is_not_synced_is_found() {
-    find_in_swarm(Bug::UnsyncedJournal, "journal=on Faults PowerLoss", 0, SYNCED_BYTES_LOST);
+    find_in_swarm(Bug::UnsyncedJournal, "journal=on Faults PowerLoss", SYNCED_BYTES_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_journal_file_that_is_reused_too_early_is_found() {
-    find_in_swarm(Bug::EarlyJournalReuse, "journal=on Faults PowerLoss", 0, SYNCED_BYTES_LOST);
+    find_in_swarm(Bug::EarlyJournalReuse, "journal=on Faults PowerLoss busy", SYNCED_BYTES_LOST);
 }
 
 #[test]
@@ -198,8 +234,7 @@ fn a_journal_file_that_is_reused_too_early_is_found() {
 fn an_election_without_a_comparison_of_logs_is_found() {
     find_in_swarm(
         Bug::UncomparedLogs,
-        "damage=rollback stale-majority nodes=3-4",
-        0,
+        "Damage damage=rollback stale-majority",
         COMMITTED_RECORD_LOST,
     );
 }
@@ -209,8 +244,7 @@ fn an_election_without_a_comparison_of_logs_is_found() {
 fn a_recovery_that_overlooks_lost_files_is_found() {
     find_in_swarm(
         Bug::UnreportedLoss,
-        "damage=lost-segment busy !compaction !retention !tiering",
-        0,
+        "Damage damage=lost-segment busy !compaction !retention !tiering",
         &["replicas differ", "a fetch skips"],
     );
 }
@@ -218,18 +252,13 @@ fn a_recovery_that_overlooks_lost_files_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_rolled_back_voter_that_votes_is_found() {
-    find_in_swarm(
-        Bug::RolledBackVoter,
-        "damage=rollback stale-majority nodes=3-4",
-        0,
-        METADATA_LOST,
-    );
+    find_in_swarm(Bug::RolledBackVoter, "Damage damage=rollback stale-majority", METADATA_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_leader_with_a_hanging_disk_is_found() {
-    find_in_swarm(Bug::HungDiskLeads, "HungDisk redundant", 0, &["hangs, and it still leads"]);
+    find_in_swarm(Bug::HungDiskLeads, "HungDisk redundant", &["hangs, and it still leads"]);
 }
 
 #[test]
@@ -238,7 +267,6 @@ fn removing_a_tombstone_that_a_replica_lacks_is_found() {
     find_in_swarm(
         Bug::EarlyTombstoneRemoval,
         "compaction tombstones=short redundant LostNode balancer=off busy !retention",
-        0,
         DELETED_KEY_RETURNS,
     );
 }
@@ -246,70 +274,78 @@ fn removing_a_tombstone_that_a_replica_lacks_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn removing_a_segment_before_its_upload_is_found() {
-    find_in_swarm(Bug::EarlyLocalDeletion, "tiering redundant", 0, &["before their upload"]);
+    find_in_swarm(
+        Bug::EarlyLocalDeletion,
+        "tiering redundant Faults StoreErrors",
+        &["before their upload"],
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn trusting_the_segments_of_another_history_is_found() {
-    find(Bug::TrustedManifest, Suite::Copies, 18, &["another history's record"]);
+    find(Bug::TrustedManifest, Suite::Copies, &["another history's record"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_recovered_copy_that_writes_to_the_store_is_found() {
-    find(Bug::RecoveredWriter, Suite::Copies, 2, &["before its take-over"]);
+    find(Bug::RecoveredWriter, Suite::Copies, &["before its take-over"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn an_outage_that_stops_total_retention_is_found() {
-    find(Bug::OutageStopsRetention, Suite::Copies, 2, &["within total retention"]);
+    find(Bug::OutageStopsRetention, Suite::Copies, &["within total retention"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn confirming_an_acknowledgement_before_it_is_stored_is_found() {
-    find_in_swarm(Bug::EarlyShareAcknowledgement, "queue Faults", 0, &["is delivered after its"]);
+    find_in_swarm(
+        Bug::EarlyShareAcknowledgement,
+        "queue redundant Faults LeaderCutOff voters=3-5",
+        &["is delivered after its"],
+    );
 }
 
 #[test]
 fn a_copy_that_accepts_a_producers_batch_is_found() {
-    find(Bug::UnfencedCopy, Suite::Mirror, 0, &["that its source lacks"]);
+    find(Bug::UnfencedCopy, Suite::Mirror, &["that its source lacks"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn copying_records_before_their_schemas_is_found() {
-    find(Bug::RecordsBeforeSchemas, Suite::Mirror, 3, &["before its schema"]);
+    find(Bug::RecordsBeforeSchemas, Suite::Mirror, &["before its schema"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn copying_positions_before_their_records_is_found() {
-    find(Bug::PositionsBeforeRecords, Suite::Mirror, 3, &["before its records"]);
+    find(Bug::PositionsBeforeRecords, Suite::Mirror, &["before its records"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_copy_that_applies_its_own_retention_is_found() {
-    find(Bug::ExpiringCopy, Suite::Standby, 12, &["has expired records", "lacks offset"]);
+    find(Bug::ExpiringCopy, Suite::Standby, &["has expired records", "lacks offset"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_copy_that_is_compacted_ahead_of_its_source_is_found() {
-    find(Bug::EagerCopyCompaction, Suite::Standby, 3, &["lacks offset"]);
+    find(Bug::EagerCopyCompaction, Suite::Standby, &["lacks offset"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_deleted_copy_that_loses_its_name_is_found() {
-    find(Bug::UnreservedCopyName, Suite::Standby, 0, &["has replaced the copy"]);
+    find(Bug::UnreservedCopyName, Suite::Standby, &["has replaced the copy"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_copy_of_a_deleted_promoted_topic_is_found() {
-    find(Bug::ForgottenPromotion, Suite::Standby, 0, &["topic is back"]);
+    find(Bug::ForgottenPromotion, Suite::Standby, &["topic is back"]);
 }

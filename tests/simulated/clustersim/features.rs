@@ -53,7 +53,6 @@ pub fn of(setup: &Setup, actions: &[Action], faults: &[Fault]) -> Features {
         ("bandwidth", setup.bandwidth.is_some()),
         ("separate-controllers", setup.separate_controllers > 0),
         ("busy", setup.pause_ms < 800 && setup.value_bytes > 20),
-        ("few-faults", setup.faults.len() <= 3),
         (
             "damage=lost-segment",
             has_damage && setup.aims_at_segment && setup.damage == Damage::DeleteFile,

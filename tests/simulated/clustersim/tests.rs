@@ -1,28 +1,20 @@
 //! Runs the seeds of each suite, and checks that they are deterministic and exercise what they should.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use super::counts::Counts;
-use super::{Outcome, Suite, features, run};
-
-/// Reads a number from an environment variable.
-pub fn number(name: &str, otherwise: u64) -> u64 {
-    let text = std::env::var(name).ok();
-    text.and_then(|text| text.parse().ok()).unwrap_or(otherwise)
-}
+use super::{Outcome, Setup, Suite, features, run};
+use crate::seeds::{self, number};
 
 /// The seeds of this run: the first few, or as many as `cargo xtask sim` asks for.
-fn seeds(suite: Suite) -> std::ops::Range<u64> {
-    let from = number("ODEON_SIM_FROM", 0);
+fn seeds_of(suite: Suite) -> std::ops::Range<u64> {
     let count = match suite {
         Suite::Copies | Suite::Mirror | Suite::Standby => 3,
         Suite::Failback => 1,
         Suite::Swarm => 6,
     };
-    from..from + number("ODEON_SIM_SEEDS", count)
+    seeds::selected(0..count)
 }
 
 /// Writes the history to a file, if one was recorded.
@@ -35,40 +27,18 @@ fn write_history(suite: Suite, seed: u64, history: &[String]) {
     }
 }
 
-/// Runs seeds on `ODEON_SIM_JOBS` threads, and prints the progress.
-fn run_all(seeds: std::ops::Range<u64>, suite: Suite) -> BTreeMap<u64, Outcome> {
-    let (next, done) = (AtomicU64::new(seeds.start), Mutex::new(BTreeMap::new()));
+/// Runs a seed, and prints its result.
+pub(super) fn run_seed(seed: u64, suite: Suite, setup: Setup) -> Outcome {
     #[expect(clippy::disallowed_methods, reason = "the time that a person sees")]
     let since = Instant::now();
-    let worker = || {
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end {
-                return;
-            }
-            let started = since.elapsed();
-            let outcome = run(seed, number("ODEON_SIM_HISTORY", 0) > 0, None, suite);
-            write_history(suite, seed, &outcome.history);
-            let time = format!(
-                "{} simulated s in {:.1?}",
-                outcome.counts.seconds,
-                since.elapsed() - started
-            );
-            match &outcome.failure {
-                Some(failure) => {
-                    println!("seed {seed} fails ({time}): {failure}\n{}", outcome.summary)
-                }
-                None => println!("seed {seed} passes ({time})"),
-            }
-            done.lock().unwrap().insert(seed, outcome);
-        }
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..number("ODEON_SIM_JOBS", 1) {
-            scope.spawn(worker);
-        }
-    });
-    done.into_inner().unwrap()
+    let outcome = run(seed, suite, setup, None, number("ODEON_SIM_HISTORY", 0) > 0);
+    write_history(suite, seed, &outcome.history);
+    let time = format!("{} simulated s in {:.1?}", outcome.counts.seconds, since.elapsed());
+    match &outcome.failure {
+        Some(failure) => println!("seed {seed} fails ({time}): {failure}\n{}", outcome.summary),
+        None => println!("seed {seed} passes ({time})"),
+    }
+    outcome
 }
 
 /// Checks that each seed did enough work, and that every kind of event occurs in any hundred seeds.
@@ -122,7 +92,7 @@ fn suite_failback_keeps_every_record_although_it_is_killed_at_every_step() {
 }
 
 fn check_all(suite: Suite) {
-    let outcomes = run_all(seeds(suite), suite);
+    let outcomes = seeds::run_all(seeds_of(suite), |seed| run_seed(seed, suite, Setup::new(seed)));
     let all: Vec<Counts> = outcomes.values().map(|outcome| outcome.counts).collect();
     println!("{:?}", sum(&all));
     if suite == Suite::Swarm && outcomes.len() >= 20 {
@@ -149,8 +119,8 @@ fn the_same_seed_gives_the_same_history_of_a_whole_cluster() {
         let is_log = |line: &String| line.trim_start_matches(char::is_numeric).starts_with(" log ");
         history.into_iter().filter(|line| !is_log(line)).collect()
     };
-    let one = done(run(seed, true, None, Suite::Swarm).history);
-    let other = done(run(seed, true, None, Suite::Swarm).history);
+    let one = done(run(seed, Suite::Swarm, Setup::new(seed), None, true).history);
+    let other = done(run(seed, Suite::Swarm, Setup::new(seed), None, true).history);
     assert!(one.len() > 1_000, "{}", one.len());
     let lines = one.len().max(other.len());
     if let Some(at) = (0..lines).find(|at| one.get(*at) != other.get(*at)) {

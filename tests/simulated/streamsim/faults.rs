@@ -190,7 +190,7 @@ fn no_seed_loses_or_repeats_a_result() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow: cargo xtask slow-tests"]
 fn the_same_seed_gives_the_same_history() {
     assert_eq!(run_seed(1, 4, |_| {}).unwrap(), run_seed(1, 4, |_| {}).unwrap());
 }
@@ -222,15 +222,16 @@ fn a_commit_without_the_group_generation_is_found() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn reading_aborted_records_is_found() {
     let read_uncommitted = |request: &mut TypedRequest| {
         if let Some(fetch) = request.body.downcast_mut::<FetchRequest>() {
             fetch.isolation_level = 0;
         }
     };
-    let found = (0..10)
-        .find_map(|seed| run_seed(seed, 6, read_uncommitted).err())
+    let (seed, found) = crate::seeds::to_search()
+        .find_map(|seed| Some((seed, run_seed(seed, 6, read_uncommitted).err()?)))
         .expect("no seed finds the bug");
+    println!("seed {seed} fails with {found}");
     assert!(found.starts_with("wrong result"), "{found}");
 }
