@@ -198,9 +198,9 @@ impl Events {
 
 impl<S: tracing::Subscriber> Layer<S> for Events {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
-        let mut message = Message::default();
+        let mut message = Message(String::new(), self.1.is_kept().then(String::new));
         event.record(&mut message);
-        self.1.note(|| format!("log {}{}", message.0, message.1));
+        self.1.note(|| format!("log {}{}", message.0, message.1.unwrap_or_default()));
         if message.0.contains("diverges from the leader") {
             self.0.truncations.fetch_add(1, Ordering::Relaxed);
         }
@@ -222,16 +222,15 @@ impl<S: tracing::Subscriber> Layer<S> for Events {
     }
 }
 
-/// A log event's message and its other fields.
-#[derive(Default)]
-struct Message(String, String);
+/// A log event's message, and its other fields if the history is kept.
+struct Message(String, Option<String>);
 
 impl Visit for Message {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         if field.name() == "message" {
             self.0 = format!("{value:?}");
-        } else {
-            self.1 += &format!(" {}={value:?}", field.name());
+        } else if let Some(fields) = &mut self.1 {
+            *fields += &format!(" {}={value:?}", field.name());
         }
     }
 }
