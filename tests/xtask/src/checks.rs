@@ -65,7 +65,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("connectors mqtt", ""),
     ("connectors generated", ""),
     ("connectors generated --seeds 20", FULL_ONLY),
-    ("connectors copy", "cases::"),
+    ("connectors copy", ""),
     ("connectors copy random --seeds 50", FULL_ONLY),
     ("connectors chaos", "--kills 6 --rate 100"),
     ("streams wordcount", "--kills 6 --megabytes 1"),
@@ -73,7 +73,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("streams bank", "--faults 5"),
     ("streams sim", "--from 1 --seeds 2"),
     ("sim", "--from 2 --seeds 2"),
-    ("sim --bugs", "does_not_sync_is_found upload_is_found stored_is_found offsets_is_found"),
+    ("sim --bugs", ""),
     ("portable test", "disk:: isolated:: system:: durability:: gateway::fetch:: crash::copy"),
     ("upgrade", ""),
     ("connectors upgrade", ""),
@@ -200,5 +200,22 @@ fn every_check_is_a_valid_command() {
     for (name, short) in CHECKS {
         let line = format!("xtask {name} {}", short.replace(FULL_ONLY, ""));
         <crate::Arguments as clap::Parser>::try_parse_from(line.split_whitespace()).expect(&line);
+    }
+}
+
+#[test]
+fn the_short_checks_run_every_search_and_every_connector_suite_without_a_filter() {
+    fn commands<Suite: clap::ValueEnum>(command: &str) -> Vec<String> {
+        let suites = Suite::value_variants().iter().filter_map(Suite::to_possible_value);
+        suites.map(|suite| format!("{command} {}", suite.get_name())).collect()
+    }
+    let connectors = commands::<crate::connectors::Suite>("connectors");
+    let suites = connectors.into_iter().chain(commands::<crate::connect::Suite>("connect"));
+    // CI runs `quick`, and benchmarks only print figures.
+    let suites = suites.filter(|name| !name.ends_with(" quick") && !name.ends_with(" bench"));
+    for name in suites.chain(["sim --bugs".to_owned()]) {
+        let (_, short) = CHECKS.iter().find(|check| check.0 == name).expect(&name);
+        let mut options = short.split_whitespace().step_by(2);
+        assert!(options.all(|option| option.starts_with("--")), "'{name}' runs only '{short}'");
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Suite {
+pub(crate) enum Suite {
     /// Copy rotating files through three nodes, and kill nodes that run tasks
     Failover,
     /// The same with three workers and Apache Kafka as the broker
@@ -40,6 +40,20 @@ enum Suite {
     Bench,
 }
 
+impl Suite {
+    /// The start of the names of the suite's tests.
+    pub(crate) fn prefix(self) -> &'static str {
+        match self {
+            Self::Failover => "connect::failover::of_nodes",
+            Self::Kafka => "connect::failover::of_workers",
+            Self::Rest => "connect::rest::",
+            Self::Singer => "connect::singer::",
+            Self::Isolation => "connect::isolation::",
+            Self::Bench => "connect::bench::",
+        }
+    }
+}
+
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let (home, compat) = (sh::target().join("connect"), sh::target().join("compat"));
     fs::create_dir_all(&home)?;
@@ -51,18 +65,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             cargo::build(&(packages + " --bin odeon --bin odeon-unruly"), "odeon")?
         }
     };
-    let (filter, download) = match arguments.suite {
-        Suite::Failover => ("failover::of_nodes", Some(Server::ManualPages)),
-        Suite::Kafka => ("failover::of_workers", Some(Server::ManualPages)),
-        Suite::Rest => ("rest::", None),
-        Suite::Singer => ("singer::", Some(Server::SingerTap)),
-        Suite::Isolation => ("isolation::", None),
-        Suite::Bench => ("bench::", Some(Server::ManualPages)),
+    let download = match arguments.suite {
+        Suite::Failover | Suite::Kafka | Suite::Bench => Some(Server::ManualPages),
+        Suite::Singer => Some(Server::SingerTap),
+        Suite::Rest | Suite::Isolation => None,
     };
     let (servers, compat) = (install::directory()?, compat.canonicalize()?);
     download.map_or(Ok(()), |download| download.install(&servers))?;
     let targets = "--test connectors --features odeon-connector-tests/servers";
-    let mut test = cargo::test(targets, &format!("--ignored connect::{filter}"));
+    let mut test = cargo::test(targets, &format!("--include-ignored {}", arguments.suite.prefix()));
     let odeon = odeon.canonicalize()?;
     // The suites write gigabytes, and the usual temporary directory may be in memory.
     test.env("TMPDIR", home.canonicalize()?)

@@ -11,7 +11,7 @@ use clap::{Args, ValueEnum};
 
 use self::install::Server;
 use crate::sh::{self, Result};
-use crate::{cargo, compat, released};
+use crate::{cargo, compat, connect, released};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Suite {
+pub(crate) enum Suite {
     /// What CI runs: a few seeds of `generated`, and small pipelines for `odeon copy`, SQL, MQTT, S3 and HTTP
     Quick,
     /// Change data capture from PostgreSQL
@@ -115,6 +115,13 @@ impl Suite {
     }
 }
 
+/// Whether a suite of this command or of `cargo xtask connect` runs the test.
+fn is_in_a_suite(name: &str) -> bool {
+    let selects = |suite: &Suite| suite.selects(name, "") || suite.selects(name, "bench");
+    Suite::value_variants().iter().any(selects)
+        || connect::Suite::value_variants().iter().any(|suite| name.starts_with(suite.prefix()))
+}
+
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let all = Suite::value_variants().iter().copied();
     let suites: Vec<_> = match arguments.suite {
@@ -144,11 +151,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         compat::odeon("dev")?
     };
 
-    let listed = sh::output(Command::new(&tests).args(["--list", "--ignored", "--format=terse"]))?;
+    let listed = sh::output(Command::new(&tests).args(["--list", "--format=terse"]))?;
     let listed = String::from_utf8(listed)?;
     let filter = arguments.filter.as_deref().unwrap_or_default();
     let is_selected = |name: &&str| suites.iter().any(|suite| suite.selects(name, filter));
     let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
+    if let Some(name) = names.clone().find(|name| !is_in_a_suite(name)) {
+        return Err(format!("no suite runs the test {name}: add a suite for its module").into());
+    }
     let names: Vec<_> = names.filter(is_selected).collect();
     if names.is_empty() {
         return Err(format!("the suite has no test whose name contains '{filter}'").into());
@@ -156,7 +166,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
     let is_single = names.len() == 1;
     let mut command = Command::new(tests);
-    command.args(["--ignored", "--exact"]).args(names);
+    command.args(["--include-ignored", "--exact"]).args(names);
     if is_single || matches!(arguments.suite, Some(Suite::Generated | Suite::Chaos | Suite::Bench))
     {
         command.args(["--nocapture", "--test-threads=1"]);
@@ -179,5 +189,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     match command.status()?.success() {
         true => Ok(()),
         false => Err("tests failed".into()),
+    }
+}
+
+#[test]
+fn a_test_in_a_new_module_is_in_no_suite() {
+    for name in ["sql::a", "copy::bench::a", "s3::parquet::a", "connect::rest::a"] {
+        assert!(is_in_a_suite(name), "{name}");
+    }
+    for name in ["redis::a", "connect::plugins::a", "connect::failover::of_tasks"] {
+        assert!(!is_in_a_suite(name), "{name}");
     }
 }
