@@ -73,7 +73,7 @@ async fn complete(
     let (topic_id, owner) = topic;
     storage.checked()?;
     let deleted = async {
-        if !storage.may_delete(topic_id)? {
+        if !storage.confirm_deletion(node, topic_id).await? {
             // A running clone has the same owner, so only its heartbeats protect its records. A cluster that has
             // restored the topic has another owner, and this check ends what would be an endless wait for it.
             let first = RemotePartition::new(storage.store().clone(), topic_id, 0);

@@ -6,14 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use odeon_kernel::clock::timeout;
 use odeon_kernel::locks::lock;
-use odeon_kernel::{Stall, StallKind};
+use odeon_kernel::{Stall, StallKind, Waiter};
 use odeon_metadata::MetadataImage;
 use odeon_model::{NodeId, TopicId, Uuid};
 
 use super::peers::{Heartbeat, LEASE_MAX, LEASE_MIN, MISSED, Peers};
 use super::{RemoteStorage, StoreError, TieringContext, TieringError};
-use crate::controller::{remote_deletions, topic_writer};
+use crate::controller::{owner_of, remote_deletions, topic_writer};
 
 const DIRECTORY: &str = "clusters/heartbeats";
 /// The shortest interval, and the wait before a retry.
@@ -25,20 +26,22 @@ static SHARED: StallKind = StallKind {
     symptom: "cannot delete a topic's records from tiered storage, because another cluster has used the topic \
               concurrently",
     remedy: "One cluster is a copy of the other. Stop the copy permanently. If the cluster that you keep still \
-             reports this after three minutes, restart the nodes that do.",
+             reports this after three minutes, restart the nodes that do, and add `--ignore stalled` to \
+             the health check for that.",
 };
 
-/// What the last exchanges of heartbeats have shown.
+/// What the exchanges of heartbeats have shown. It outlives a restart of the Archiver.
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
     /// The topics that no other cluster uses.
     exclusive: BTreeSet<TopicId>,
     valid_until: Duration,
     error: Option<StoreError>,
+    peers: Peers,
 }
 
 impl RemoteStorage {
-    /// Returns whether this is the only running cluster that has the topic.
+    /// Returns whether this was the only running cluster with the topic at the last exchange.
     ///
     /// # Errors
     /// That is unknown, because the heartbeats cannot be written or read.
@@ -48,6 +51,30 @@ impl RemoteStorage {
             return Ok(ownership.exclusive.contains(&topic));
         }
         ownership.error.clone().map_or(Ok(false), |error| Err(error.into()))
+    }
+
+    /// As [`Self::may_delete`], but also asks the store whether a broker has appeared since the last exchange. This
+    /// must precede each step that gives records up.
+    pub(super) async fn confirm_deletion(
+        &self,
+        node: &TieringContext,
+        topic: TopicId,
+    ) -> Result<bool, TieringError> {
+        if !self.may_delete(topic)? {
+            return Ok(false);
+        }
+        let listed = self.list_peers(node).await?;
+        let peers = &lock(&self.0.ownership).peers;
+        Ok(listed.keys().all(|key| peers.has_seen(key)) && !peers.may_use(&topic))
+    }
+
+    /// Returns the node ids of the peers, by the keys of their heartbeats.
+    async fn list_peers(
+        &self,
+        node: &TieringContext,
+    ) -> Result<BTreeMap<String, NodeId>, StoreError> {
+        let names = self.store().list(DIRECTORY).await?;
+        Ok(names.iter().filter_map(|name| peer(node, name)).collect())
     }
 }
 
@@ -74,9 +101,6 @@ struct Exchange {
     storage: RemoteStorage,
     lease: Duration,
     topics: Topics,
-    peers: Peers,
-    /// The heartbeats in this node's first listing.
-    first: Option<BTreeMap<String, NodeId>>,
     conflict: Option<Stall>,
 }
 
@@ -90,12 +114,13 @@ pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {
         storage,
         lease: (interval * MISSED).max(LEASE_MIN),
         topics: Topics::of(&image.see()),
-        peers: Peers::default(),
-        first: None,
         conflict: None,
     };
-    let mut due = Duration::ZERO;
+    let mut changed = Waiter::new();
+    changed.register(image.signal());
+    let (mut due, mut is_registered) = (Duration::ZERO, false);
     loop {
+        is_registered = is_registered || exchange.note_registration();
         if image.has_changed() {
             let topics = Topics::of(&image.see());
             if topics != exchange.topics {
@@ -110,13 +135,32 @@ pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {
             exchange.publish(result);
         }
         exchange.report();
-        clock.sleep(TICK).await;
+        if is_registered || lock(&exchange.storage.0.ownership).error.is_some() {
+            clock.sleep(TICK).await;
+        } else {
+            // A node that is starting claims its topics as soon as it has read them.
+            let _ = timeout(&*clock, TICK, changed.wait()).await;
+        }
     }
 }
 
 impl Exchange {
+    /// Returns whether the metadata has this incarnation. It then has all topics that a copied disk can have brought.
+    fn note_registration(&self) -> bool {
+        let image = self.node.image.get();
+        let registered = image.broker(self.node.node_id).map(|broker| broker.incarnation_id);
+        if registered != Some(self.node.incarnation_id) {
+            return false;
+        }
+        let tiered = image.topics().filter(|topic| owner_of(&image, &topic.name).is_some());
+        let deleted = remote_deletions(&image).into_iter().map(|(id, _)| id);
+        let topics = tiered.map(|topic| topic.id).chain(deleted).collect();
+        lock(&self.storage.0.ownership).peers.inherit(topics);
+        true
+    }
+
     /// Reads only after a successful write, because a store that rejects writes also silences the peers.
-    async fn write_and_read(&mut self) -> Result<(), StoreError> {
+    async fn write_and_read(&self) -> Result<(), StoreError> {
         let (node, store) = (&self.node, self.storage.store());
         let heartbeat = Heartbeat {
             sequence: node.clock.monotonic().as_millis() as u64,
@@ -125,28 +169,33 @@ impl Exchange {
         };
         let own = format!("{DIRECTORY}/{}.{}", node.node_id, node.incarnation_id);
         store.put(&own, heartbeat.encode()).await?;
-        let names = store.list(DIRECTORY).await?;
-        let listed: BTreeMap<_, _> = names.iter().filter_map(|name| peer(node, name)).collect();
-        self.peers.retain(|key| listed.contains_key(key));
-        let first = self.first.get_or_insert_with(|| listed.clone());
-        for key in listed.keys() {
+        let listed = self.storage.list_peers(node).await?;
+        let ownership = &self.storage.0.ownership;
+        lock(ownership).peers.retain(|key| listed.contains_key(key));
+        for (key, id) in &listed {
             let bytes = match store.get(key, 0..HEARTBEAT_BYTES_MAX).await {
                 Err(StoreError::NotFound(_)) => continue,
                 read => read?,
             };
-            let is_older_twin = first.get(key) == Some(&node.node_id);
-            let now = node.clock.monotonic();
-            if self.peers.observe(key, &bytes, is_older_twin, &self.topics.all, now)
-                && let Err(error) = store.delete(key).await
-            {
-                tracing::debug!(%error, "failed to delete the heartbeat of a stopped broker; will retry");
+            let (is_twin, now) = (*id == node.node_id, node.clock.monotonic());
+            let has_stopped =
+                lock(ownership).peers.observe(key, &bytes, is_twin, &self.topics.all, now);
+            if !has_stopped {
+                continue;
+            }
+            match store.delete(key).await {
+                Ok(()) => lock(ownership).peers.retain(|other| other != key),
+                Err(error) => {
+                    tracing::debug!(%error, "failed to delete the heartbeat of a stopped broker; will retry");
+                }
             }
         }
+        lock(ownership).peers.note_listing(self.lease, node.clock.monotonic());
         Ok(())
     }
 
     fn publish(&self, result: Result<(), StoreError>) {
-        let mut ownership = lock(&self.storage.0.ownership);
+        let ownership = &mut *lock(&self.storage.0.ownership);
         match &result {
             Ok(()) => {
                 ownership.exclusive.clone_from(&self.topics.all);
@@ -157,12 +206,13 @@ impl Exchange {
             }
             Err(_) => {}
         }
-        ownership.exclusive.retain(|topic| !self.peers.may_use(topic));
+        ownership.exclusive.retain(|topic| !ownership.peers.may_use(topic));
         ownership.error = result.err();
     }
 
     fn report(&mut self) {
-        let Some((heartbeat, id)) = self.peers.conflict(&self.topics.all) else {
+        let conflict = lock(&self.storage.0.ownership).peers.conflict(&self.topics.all);
+        let Some((heartbeat, id)) = conflict else {
             self.conflict = None;
             return;
         };

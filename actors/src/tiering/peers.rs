@@ -1,7 +1,8 @@
 //! Decides from the heartbeats of brokers outside this cluster which topics they still use. Pure.
 //!
 //! A peer is a broker of a copy of this cluster, or an earlier incarnation of one of its own. Only a heartbeat that
-//! stops changing tells them apart. No wall clock is used, because that of a cloned machine is often wrong.
+//! stops changing tells them apart. Nothing shows which of two clusters is the original, so both follow the same rules.
+//! No wall clock is used, because that of a cloned machine is often wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -47,8 +48,8 @@ struct Peer {
     changes: u32,
     /// The topics that both clusters have.
     topics: BTreeSet<TopicId>,
-    /// Whether it has this node's id, and was there first.
-    is_older_twin: bool,
+    /// Whether it has this node's id.
+    is_twin: bool,
 }
 
 impl Peer {
@@ -59,7 +60,7 @@ impl Peer {
 
     /// This node may be the peer's clone, so the peer's downtime must not release its deletions.
     fn is_permanent(&self) -> bool {
-        self.is_older_twin && self.has_run_concurrently()
+        self.is_twin && self.has_run_concurrently()
     }
 
     fn counts(&self) -> bool {
@@ -67,14 +68,41 @@ impl Peer {
     }
 }
 
-/// The peers, by the keys of their heartbeats.
+/// What this process knows of its peers.
 #[derive(Debug, Default)]
-pub(super) struct Peers(BTreeMap<String, Peer>);
+pub(super) struct Peers {
+    /// By the keys of their heartbeats.
+    seen: BTreeMap<String, Peer>,
+    /// The topics that a peer may have whose first heartbeat is still to come. `None` stands for all.
+    inherited: Option<BTreeSet<TopicId>>,
+    listed_at: Option<Duration>,
+    /// How long this process has looked for heartbeats.
+    watched: Duration,
+}
 
 impl Peers {
+    /// Sets the topics that are older than this process. Only the first call counts.
+    pub(super) fn inherit(&mut self, topics: BTreeSet<TopicId>) {
+        self.inherited.get_or_insert(topics);
+    }
+
+    /// Notes that all heartbeats were read. A peer that has written none for a `lease` counts as stopped.
+    pub(super) fn note_listing(&mut self, lease: Duration, now: Duration) {
+        let previous = self.listed_at.replace(now).unwrap_or(now);
+        self.watched += now.saturating_sub(previous).min(lease / MISSED);
+        if self.watched >= lease {
+            self.inherited = Some(BTreeSet::new());
+        }
+    }
+
+    /// Returns whether this heartbeat has been read.
+    pub(super) fn has_seen(&self, key: &str) -> bool {
+        self.seen.contains_key(key)
+    }
+
     /// Forgets the peers whose heartbeats are gone, or that have joined this cluster.
     pub(super) fn retain(&mut self, is_listed: impl Fn(&str) -> bool) {
-        self.0.retain(|key, peer| is_listed(key) || peer.is_permanent());
+        self.seen.retain(|key, peer| is_listed(key) || peer.is_permanent());
     }
 
     /// Notes a heartbeat, and returns whether its lease has ended. An unreadable one stands for all `own` topics.
@@ -82,7 +110,7 @@ impl Peers {
         &mut self,
         key: &str,
         bytes: &[u8],
-        is_older_twin: bool,
+        is_twin: bool,
         own: &BTreeSet<TopicId>,
         now: Duration,
     ) -> bool {
@@ -94,13 +122,13 @@ impl Peers {
             Err(_) => (LEASE_MAX, own.clone()),
         };
         let checksum = envelope::checksum(bytes);
-        let peer = self.0.entry(key.to_owned()).or_insert(Peer {
+        let peer = self.seen.entry(key.to_owned()).or_insert(Peer {
             checksum,
             read_at: now,
             lease_left: lease,
             changes: 0,
             topics: BTreeSet::new(),
-            is_older_twin,
+            is_twin,
         });
         if peer.checksum == checksum {
             // After a longer gap, the store may have been down for the peer too.
@@ -116,14 +144,15 @@ impl Peers {
 
     /// Returns whether a peer that may be running has the topic.
     pub(super) fn may_use(&self, topic: &TopicId) -> bool {
-        self.0.values().any(|peer| peer.counts() && peer.topics.contains(topic))
+        self.inherited.as_ref().is_none_or(|inherited| inherited.contains(topic))
+            || self.seen.values().any(|peer| peer.counts() && peer.topics.contains(topic))
     }
 
     /// Returns the key of a peer that has certainly run beside this node, and one of the `own` topics that it has.
-    pub(super) fn conflict(&self, own: &BTreeSet<TopicId>) -> Option<(&str, TopicId)> {
-        self.0
+    pub(super) fn conflict(&self, own: &BTreeSet<TopicId>) -> Option<(String, TopicId)> {
+        self.seen
             .iter()
             .filter(|(_, peer)| peer.counts() && peer.has_run_concurrently())
-            .find_map(|(key, peer)| Some((key.as_str(), *peer.topics.intersection(own).next()?)))
+            .find_map(|(key, peer)| Some((key.clone(), *peer.topics.intersection(own).next()?)))
     }
 }

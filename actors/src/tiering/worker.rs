@@ -155,7 +155,7 @@ impl Worker {
         let view = &self.route.view;
         // Another cluster adopts the manifest's log start, so raising it is already a deletion.
         let expires = match log.log_start > current.log_start {
-            true => context.storage.may_delete(view.topic_id),
+            true => self.confirm_deletion().await,
             false => Ok(false),
         };
         let start = if expires == Ok(true) { log.log_start } else { current.log_start };
@@ -181,6 +181,11 @@ impl Worker {
             self.sweep(&current).await?;
             return uploaded.map(|()| false);
         }
+        // The uploads can have taken minutes.
+        if start > current.log_start && !due.is_empty() && !self.confirm_deletion().await? {
+            let cause = "records were not expired, because another cluster may use the topic";
+            return Err(TieringError::Other(cause.to_owned()));
+        }
         plan::assert_successor(&current, &next, &log);
         let committed = self.commit(next).await?;
         // The commit has shown that this cluster still owns the topic.
@@ -195,6 +200,11 @@ impl Worker {
         }
         self.sweep(&committed).await?;
         uploaded.map(|()| true)
+    }
+
+    async fn confirm_deletion(&self) -> Result<bool, TieringError> {
+        let _permit = self.context.manifest_permit().await;
+        self.context.storage.confirm_deletion(&self.context.node, self.route.view.topic_id).await
     }
 
     /// Uploads the first of the `due` segments, and more if that is quick, and adds them to `next`.

@@ -250,7 +250,7 @@ async fn compete(sites: [Site; 2]) -> Site {
     }
     let kept = world.rng.below(2) as usize;
     sites[1 - kept].end();
-    // A node that has started beside a running twin deletes nothing until its restart.
+    // A node that has run beside its twin deletes nothing until its restart.
     let site = sites[kept].clone();
     for id in site.cluster.ids() {
         site.cluster.stop(id).await;
