@@ -20,7 +20,7 @@ use crate::config::LogConfig;
 use crate::error::{At, LogError, Result};
 use crate::file_io::dir::DirState;
 use crate::file_io::files::{DescriptorRetryDisk, FileCache, Folder};
-use crate::file_io::topic_id::write_topic_id;
+use crate::file_io::topic_id::create_folder;
 use crate::format::checkpoint::{self, LOST_RECORDS, PARTITION_METADATA, topic_id_text};
 use crate::format::meta::{META, MetaProperties};
 use crate::format::names::{dir_name, is_legal_topic};
@@ -369,11 +369,11 @@ impl LogManager {
         self.forget_earlier_log(dir, partition)?;
         dir.state.checkpoints.lower(partition, 0)?;
         let mut recovered = self.make_folder(dir, &path, topic_id)?;
-        dir.state.checkpoints.note_created(partition);
         recovered.losses.tail = dir.state.checkpoints.get(LOST_RECORDS, partition).into();
         lock(&dir.missing).remove(partition);
         let place = self.place(path);
         let log = self.assemble(partition, topic_id, place, dir, config, recovered);
+        dir.state.checkpoints.note_created(partition, log.summary());
         write(&self.logs).insert(partition.clone(), log.clone());
         self.note_home(&log);
         Ok(log)
@@ -442,12 +442,8 @@ impl LogManager {
                 (path.to_owned(), "the directory of a new partition is not empty".to_owned());
             return Err(LogError::Corrupt { path, detail });
         }
-        let made = self.disk.create_dir_all(path).at("creating", path);
-        let made = made.and_then(|()| write_topic_id(&self.disk, path, topic_id));
-        if let Err(error) = &made {
-            dir.state.check_io(error);
-        }
-        made.map(|_| Recovered { made: true, ..Recovered::default() })
+        create_folder(&self.disk, path, topic_id).inspect_err(|error| dir.state.check_io(error))?;
+        Ok(Recovered { made: true, ..Recovered::default() })
     }
 
     fn emptiest(&self) -> Result<&Dir> {

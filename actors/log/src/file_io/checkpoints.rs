@@ -4,7 +4,7 @@
 //! above a truncated log's end would make recovery trust unsynced data, and a deleted log's entry would apply to the
 //! next log of that name.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -29,8 +29,8 @@ pub(crate) struct Checkpoints {
     written: Mutex<HashMap<&'static str, Table>>,
     /// Log start offsets that have advanced. One write of the file saves them all.
     starts: Mutex<Table>,
-    /// The logs that this process has created here.
-    created: Mutex<BTreeSet<TopicPartition>>,
+    /// The new logs that are not in `summaries` yet. Locked before those.
+    created: Mutex<Summaries>,
     summaries: Mutex<Summaries>,
 }
 
@@ -84,6 +84,11 @@ impl Checkpoints {
         Some(lock(&self.summaries).get(partition)?.topic_id)
     }
 
+    /// Returns the partitions that have a summary.
+    pub(crate) fn summarized(&self) -> Vec<TopicPartition> {
+        lock(&self.summaries).keys().cloned().collect()
+    }
+
     /// Durably replaces the summaries with `new` and the old ones for which `keep` is true.
     pub(crate) fn set_summaries(
         &self,
@@ -93,6 +98,10 @@ impl Checkpoints {
         let mut old = lock(&self.summaries);
         let kept = old.iter().filter(|(partition, _)| keep(partition));
         new.extend(kept.map(|(partition, summary)| (partition.clone(), summary.clone())));
+        if new.keys().any(|partition| !old.contains_key(partition)) {
+            // After a power loss, a summary without its partition directory would count as a loss.
+            self.disk.sync_dir(&self.dir).at("syncing", &self.dir)?;
+        }
         if *old != new {
             let lines = || new.iter().map(|(partition, summary)| summary.render(partition));
             let write = || checkpoint::write_lines(&self.disk, &self.dir.join(SUMMARIES), lines());
@@ -129,12 +138,6 @@ impl Checkpoints {
         if old == Some(&new) {
             return Ok(());
         }
-        let is_added =
-            |partition: &TopicPartition| old.is_none_or(|old| !old.contains_key(partition));
-        if name == RECOVERY_POINT && new.keys().any(is_added) {
-            // After a power loss, an entry without its partition directory would count as a loss.
-            self.disk.sync_dir(&self.dir).at("syncing", &self.dir)?;
-        }
         let write = || checkpoint::write_offsets(&self.disk, &self.dir.join(name), &new);
         self.reserve.retry(LogError::is_out_of_room, write)?;
         written.insert(name, new);
@@ -142,23 +145,23 @@ impl Checkpoints {
     }
 
     /// Notes a new log for [`Checkpoints::save_created`]. Does no I/O.
-    pub(crate) fn note_created(&self, partition: &TopicPartition) {
-        lock(&self.created).insert(partition.clone());
+    pub(crate) fn note_created(&self, partition: &TopicPartition, summary: Summary) {
+        lock(&self.created).insert(partition.clone(), summary);
     }
 
-    /// Gives a new log a recovery point, so that a start notices if it is missing. One write covers all new logs.
+    /// Saves a new log's summary, so that a start notices if the log is gone. One write covers all new logs.
     pub(crate) fn save_created(&self, partition: &TopicPartition) -> Result<()> {
-        let is_new = lock(&self.created).contains(partition);
-        if !is_new || self.get(RECOVERY_POINT, partition).is_some() {
-            return Ok(());
+        let mut created = lock(&self.created);
+        if created.contains_key(partition) {
+            self.set_summaries(created.clone(), |_| true)?;
+            created.clear();
         }
-        self.update(RECOVERY_POINT, |table| {
-            let mut table = table.clone();
-            for created in lock(&self.created).iter() {
-                table.entry(created.clone()).or_default();
-            }
-            table
-        })
+        Ok(())
+    }
+
+    /// Drops what [`Checkpoints::note_created`] noted, once the summaries of all logs are saved.
+    pub(crate) fn drop_created(&self) {
+        lock(&self.created).clear();
     }
 
     /// Notes a log's new start offset for [`Checkpoints::save_start`]. Does no I/O.

@@ -139,17 +139,17 @@ impl Log {
         self.shared.check_io(change(&self.shared))
     }
 
-    /// Describes the log's files for the next start, if it has segments. A value that cannot be determined now makes
-    /// that start rebuild the file.
-    pub(crate) fn summary(&self) -> Option<Summary> {
+    /// Describes the log's files for the next start. A value that cannot be determined now makes that start rebuild the
+    /// file.
+    pub(crate) fn summary(&self) -> Summary {
         let shared = &self.shared;
-        let segments = Some(shared.segments()).filter(|segments| !segments.is_empty())?;
+        let segments = shared.segments();
         let has_producers = !shared.core.try_lock().is_ok_and(|core| core.producers.is_empty());
         let epochs = lock(&shared.stored_epochs).as_ref().map_or(0, EpochCache::checksum);
         let txn_indexes = segments
             .iter()
             .map(|segment| (segment.base_offset, segment.txn_checksum().unwrap_or(1)));
-        Some(Summary {
+        Summary {
             topic_id: self.topic_id(),
             epochs,
             segments: layout_checksum(&segments),
@@ -157,7 +157,7 @@ impl Log {
             damage: self.damage(),
             txn_indexes: txn_indexes.filter(|(_, checksum)| *checksum != 0).collect(),
             gaps: shared.losses.gaps.clone(),
-        })
+        }
     }
 }
 

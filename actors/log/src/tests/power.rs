@@ -277,6 +277,7 @@ fn a_lost_tail_of_a_compacted_log_is_no_gap_unless_the_log_may_be_of_apache_kafk
         if !is_known {
             let points = bed.dir.path().join(crate::format::checkpoint::RECOVERY_POINT);
             sim.remove_file(&points).unwrap();
+            sim.remove_file(&bed.dir.path().join(crate::format::summary::SUMMARIES)).unwrap();
         }
         bed.load();
         let log = bed.manager().get(&partition()).unwrap();

@@ -51,13 +51,13 @@ impl LogManager {
             (generation, log.view().recovery_point())
         }));
         save_epochs(&mine)?;
-        let summaries =
-            mine.iter().filter_map(|log| Some((log.partition().clone(), log.summary()?))).collect();
+        let summaries = mine.iter().map(|log| (log.partition().clone(), log.summary())).collect();
         let failed = lock(&dir.failed).clone();
         let is_unloaded = |partition: &_| {
             failed.contains_key(partition) || lock(&dir.missing).contains_key(partition)
         };
         dir.state.checkpoints.set_summaries(summaries, is_unloaded)?;
+        dir.state.checkpoints.drop_created();
         let write = |name: &'static str, value: &dyn Fn(&Table, usize, &Log) -> Offset| {
             dir.state.checkpoints.update(name, |old| {
                 let kept = old.iter().filter(|(partition, _)| failed.contains_key(*partition));

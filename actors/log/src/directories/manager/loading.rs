@@ -81,7 +81,7 @@ impl LogManager {
         let root = dir.state.path();
         *lock(&dir.unreplayed) = dir.state.journal.read(dir.clean)?;
         let missing = self.find_missing(dir)?;
-        self.forget_incomplete(dir, &missing)?;
+        self.save_emptied(dir)?;
         summary.journaled += lock(&dir.unreplayed).len();
         self.sync_batch.defer_syncs(dir.tree.as_deref());
         let loaded = self.load_logs(dir, summary);
@@ -335,7 +335,7 @@ pub(super) fn is_initial_file(entry: &DirEntry) -> bool {
     is_known && !entry.is_dir
 }
 
-fn is_segment(entry: &DirEntry) -> bool {
+pub(super) fn is_segment(entry: &DirEntry) -> bool {
     parse_offset(&entry.name, LOG).is_some() && !entry.is_dir
 }
 

@@ -1,4 +1,4 @@
-//! Finds the logs that are not whole at a start, including those whose partition directory is missing.
+//! Finds the logs that are not whole at a start, including those whose partition directory is missing or emptied.
 //!
 //! A lost tail is saved in `lost-records-checkpoint` before the recovery points and the journal that prove it are
 //! replaced. A deleted log is not missing: its `-delete` directory stays until they no longer name it.
@@ -13,9 +13,12 @@ use odeon_model::{Offset, TopicPartition, Uuid};
 
 use super::LogManager;
 use super::dir::Dir;
-use crate::error::{At, Result, later_if_full};
+use super::loading::is_segment;
+use crate::error::{At, Result};
 use crate::file_io::quarantine;
-use crate::format::checkpoint::{LOST_RECORDS, RECOVERY_POINT, read_topic_id};
+use crate::format::checkpoint::{
+    LOST_RECORDS, PARTITION_METADATA, RECOVERY_POINT, Table, read_topic_id,
+};
 use crate::format::names::{
     DELETE_DIR, FUTURE_DIR, STRAY_DIR, dir_name, parse_dir_name, parse_retired_dir_name,
 };
@@ -23,6 +26,17 @@ use crate::partition::log::Log;
 use crate::partition::recovery::Recovered;
 
 impl Dir {
+    /// Returns the recovery points of the logs that may have had records. After a crash, that is every log that a
+    /// checkpoint or a summary names, even if its recovery point is still 0.
+    fn maybe_written(&self) -> Table {
+        let mut points = self.state.checkpoints.table(RECOVERY_POINT);
+        for partition in self.state.checkpoints.summarized() {
+            points.entry(partition).or_default();
+        }
+        points.retain(|_, point| *point > 0 || !self.clean);
+        points
+    }
+
     /// Adds what the directory knows about a log's lost tail to what its recovery found.
     pub(super) fn add_known_losses(
         &self,
@@ -81,9 +95,7 @@ impl LogManager {
     /// Returns the partitions that may have had records in `dir` and have no directory anywhere, with their known ends.
     pub(super) fn find_missing(&self, dir: &Dir) -> Result<BTreeMap<TopicPartition, Offset>> {
         let checkpoints = &dir.state.checkpoints;
-        let mut missing = checkpoints.table(RECOVERY_POINT);
-        // After a crash, a log may have had records although its recovery point is 0.
-        missing.retain(|_, point| *point > 0 || !dir.clean);
+        let mut missing = dir.maybe_written();
         let journal = lock(&dir.unreplayed);
         let last_entries = journal.values().filter_map(|entries| entries.last());
         let ends = last_entries.map(|entry| (entry.partition.clone(), entry.end_offset));
@@ -121,7 +133,8 @@ impl LogManager {
             for partition in entries.iter().filter_map(|entry| parse(&entry.name)) {
                 missing.remove(&partition);
             }
-            // A recovery point of 0 may be that of a log that was just set aside, or that was moving here.
+            // A recovery point of 0 without a summary may be that of a log that was moving here, or had just moved
+            // here when it was set aside.
             let unused = |name: &str| {
                 parse_retired_dir_name(name, STRAY_DIR)
                     .or_else(|| parse_retired_dir_name(name, FUTURE_DIR))
@@ -129,6 +142,7 @@ impl LogManager {
             for partition in entries.iter().filter_map(|entry| unused(&entry.name)) {
                 if std::ptr::eq(other, dir)
                     && missing.get(&partition) == Some(&0)
+                    && checkpoints.topic_id(&partition).is_none()
                     && checkpoints.get(LOST_RECORDS, &partition).is_none()
                 {
                     missing.remove(&partition);
@@ -138,24 +152,21 @@ impl LogManager {
         Ok(missing)
     }
 
-    /// Drops the recovery points of the logs that were never synced and lack their topic id. Loading removes their
-    /// directories, which must not count as missing if this start is interrupted.
-    pub(super) fn forget_incomplete(
-        &self,
-        dir: &Dir,
-        missing: &BTreeMap<TopicPartition, Offset>,
-    ) -> Result<()> {
-        let checkpoints = &dir.state.checkpoints;
-        if !checkpoints.has_recovery_points() {
+    /// Gives a lost tail to each log whose directory was emptied while its recovery point was 0. That is saved before
+    /// loading restores the topic id, after which the log would look unwritten.
+    pub(super) fn save_emptied(&self, dir: &Dir) -> Result<()> {
+        let is_emptied = |partition: &TopicPartition| {
+            let folder = dir.state.path().join(dir_name(partition));
+            !self.disk.exists(&folder.join(PARTITION_METADATA))
+                && self.disk.read_dir(&folder).is_ok_and(|entries| !entries.iter().any(is_segment))
+        };
+        let mut lost = dir.maybe_written();
+        lost.retain(|partition, point| *point == 0 && is_emptied(partition));
+        if lost.is_empty() {
             return Ok(());
         }
-        let has_id = |partition: &TopicPartition| {
-            let folder = dir.state.path().join(dir_name(partition));
-            matches!(read_topic_id(&self.disk, &folder), Ok(Some(_)))
-        };
-        let mut points = checkpoints.table(RECOVERY_POINT);
-        points.retain(|name, point| *point > 0 || missing.contains_key(name) || has_id(name));
-        later_if_full(checkpoints.update(RECOVERY_POINT, |_| points))
+        lost.extend(dir.state.checkpoints.table(LOST_RECORDS));
+        dir.state.checkpoints.update(LOST_RECORDS, |_| lost)
     }
 
     /// Reports and saves the losses of a directory that was just loaded.

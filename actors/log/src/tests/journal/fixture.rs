@@ -46,7 +46,7 @@ fn a_directory_of_format_6_opens_with_its_journal_summaries_and_losses() {
     assert_eq!((summary.journaled, ends(&manager)), (2, vec![7, 3]));
     assert_eq!(manager.losses(), [(name(1), TOPIC_ID)]);
     let logs = manager.logs();
-    assert_eq!(checkpoints.summary(&name(0)), logs[0].summary());
+    assert_eq!(checkpoints.summary(&name(0)), Some(logs[0].summary()));
     assert_eq!((logs[0].lost_ranges().pop(), logs[1].shared.lost_end()), (Some(2..4), Some(6)));
 }
 
