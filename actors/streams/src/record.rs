@@ -57,7 +57,8 @@ impl<T: Clone + Send + 'static> Data for T {}
 /// A type that can be kept in a state store or sent through a repartition topic.
 ///
 /// It is stored as MessagePack with field names, so a later version of the type can add fields that have
-/// `#[serde(default)]`.
+/// `#[serde(default)]`. Storing `Some` of a null value, such as `Some(None)`, is an error, because it would be read as
+/// `None`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be kept in a state store or a repartition topic",
     label = "this operator stores values of type `{Self}`",

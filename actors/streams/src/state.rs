@@ -4,6 +4,7 @@ pub(crate) mod cache;
 pub(crate) mod codec;
 pub(crate) mod due_queue;
 pub(crate) mod growth;
+pub(crate) mod nulls;
 pub(crate) mod rows;
 pub(crate) mod timeline;
 pub(crate) mod value;

@@ -30,9 +30,6 @@ type Defaults = Arc<BTreeMap<u64, Option<u64>>>;
 /// By the name of the outermost type, and its encoding.
 static LEARNED: Mutex<BTreeMap<(&str, Encoding), Defaults>> = Mutex::new(BTreeMap::new());
 
-/// The types of the states in which a `Some` was stored as `None`.
-static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-
 /// A value that is being written.
 struct Written<'a> {
     bytes: &'a [u8],
@@ -116,22 +113,16 @@ impl Written<'_> {
 
     fn check_and_find(&self, name: &'static str) -> Result<Vec<bool>, BoxError> {
         let nulls = self.outline.false_nulls;
-        if nulls != 0 && (self.read)(self.bytes).is_none_or(|read| read.false_nulls != nulls) {
-            if self.encoding == Encoding::Json {
-                return Err(format!(
-                    "a value of type {name} cannot be read back: it has NaN, infinity or `Some` of a null value, as \
-                     in `Some(None)`, which would become null; use an enum for such cases"
-                )
-                .into());
-            }
-            // Programs of 0.1.3 store such states, and an error would turn their commands into dead letters.
-            if locks::lock(&WARNED).insert(name) {
-                tracing::warn!(
-                    state = name,
-                    "the state of a durable actor has `Some` of a null value, which is stored as `None`; use an enum \
-                     to distinguish them"
-                );
-            }
+        // `put_value` checks a state.
+        if self.encoding == Encoding::Json
+            && nulls != 0
+            && (self.read)(self.bytes).is_none_or(|read| read.false_nulls != nulls)
+        {
+            return Err(format!(
+                "a value of type {name} cannot be read back: it has NaN, infinity or `Some` of a null value, as in \
+                 `Some(None)`, which would become null; use an enum for such cases"
+            )
+            .into());
         }
         let key = (name, self.encoding);
         let before = Arc::clone(locks::lock(&LEARNED).entry(key).or_default());

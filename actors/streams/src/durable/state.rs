@@ -12,6 +12,7 @@ use super::unknown_defaults::{UnknownDefaults, from_state};
 use super::unknown_fields::{self, Tree, has_same_bytes};
 use super::{defaults, marks};
 use crate::state::codec::{Reader, put_time, put_value};
+use crate::state::nulls::false_nulls;
 use crate::{BoxError, DurableActor, Key};
 
 const VERSIONED: u8 = 0xc1;
@@ -81,6 +82,8 @@ pub(super) struct Loaded<A> {
     row: Option<Bytes>,
     /// The encoding of `actor` before the command. Unlike the row, it has only the fields that this release knows.
     before: Vec<u8>,
+    /// How many parts of `actor` were `Some` and are encoded as `None` in `before`.
+    false_nulls: usize,
     /// The value in `row`, if it has this version, without the unknown fields that have their defaults.
     stored: Option<Bytes>,
     defaults: UnknownDefaults,
@@ -113,6 +116,7 @@ impl<A: DurableActor> Loaded<A> {
             is_read_whole: stored
                 .as_ref()
                 .is_some_and(|stored| has_same_bytes(stored, &before) || is_written_back(stored)),
+            false_nulls: false_nulls(&actor)?,
             actor,
             row,
             before,
@@ -150,7 +154,10 @@ impl<A: DurableActor> Loaded<A> {
         fits: impl Fn(usize) -> bool,
     ) -> Result<Option<Vec<u8>>, BoxError> {
         let after = encode(&self.actor)?;
-        if self.is_read_whole && after == self.before || self.is_unchanged(&after)? {
+        // A change from `None` to `Some(None)` does not show in the encoding.
+        if false_nulls(&self.actor)? == self.false_nulls
+            && (self.is_read_whole && after == self.before || self.is_unchanged(&after)?)
+        {
             return Ok(None);
         }
         let mut value = Vec::new();

@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 
 use super::cache::{CLEAN, Cache, CacheKey, Dirty, Entry, weight};
 use super::codec::{put_time, put_value, timed_value};
+use super::nulls::false_nulls;
 use crate::engine::program::{Flow, catch, failed};
 use crate::engine::task::{Task, TaskState};
 use crate::record::Change;
@@ -146,7 +147,8 @@ impl<V: Stored> Rows<V> {
         &mut self.cache(task).entries[index]
     }
 
-    /// Fails the record in progress if it would make a row too large. Call it before changing anything.
+    /// Fails the record in progress if it would make a row too large, or store `Some(None)`. Call it before changing
+    /// anything.
     ///
     /// Without an error handler the task stops either way, so the check is left to the flush, which costs nothing.
     #[inline]
@@ -164,7 +166,7 @@ impl<V: Stored> Rows<V> {
         let length = row.len();
         rmp_serde::encode::write_named(&mut row, value).map_err(failed)?;
         // The stored form can be a few times as long, but finding it costs a decode.
-        if row.len() > task.config.max_record_bytes / 8 {
+        if row.len() > task.config.max_record_bytes / 8 || false_nulls(value).map_err(failed)? > 0 {
             row.truncate(length);
             put_value(&mut row, value).map_err(failed)?;
         }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use rmp_serde::{Deserializer, Serializer, decode};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
+use super::nulls::false_nulls;
 use crate::{BoxError, Format, Stored};
 
 /// The deepest nesting of a stored value. It is above that of `Json`, so that what was read can be stored.
@@ -87,6 +88,16 @@ pub(crate) fn put_value<V: Stored>(buffer: &mut Vec<u8>, value: &V) -> Result<()
     if let Some(bytes) = replacement {
         buffer.truncate(start);
         buffer.extend(bytes);
+    }
+    // A type can restore its `Some(None)`, for example by leaving out the field when it is `None`.
+    let nulls = false_nulls(value)?;
+    if nulls > 0 && false_nulls(&read_value::<V>(&buffer[start..])?)? != nulls {
+        return Err(format!(
+            "a value of type {} cannot be read back: it has `Some` of a null value, as in `Some(None)`, which would \
+             become `None`; use an enum for such cases",
+            std::any::type_name::<V>()
+        )
+        .into());
     }
     Ok(())
 }

@@ -99,6 +99,56 @@ fn a_value_that_cannot_be_read_back_is_not_written() {
     );
 }
 
+#[test]
+fn some_of_a_null_value_is_written_only_if_its_type_restores_it() {
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    struct Patch {
+        #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+        note: Option<Option<u8>>,
+    }
+    fn present<'a, D: serde::Deserializer<'a>>(input: D) -> Result<Option<Option<u8>>, D::Error> {
+        Option::deserialize(input).map(Some)
+    }
+    fn is_rejected(value: impl crate::Stored) -> bool {
+        let result = put_value(&mut Vec::new(), &value);
+        result.is_err_and(|error| error.to_string().contains("which would become `None`"))
+    }
+    assert!(is_rejected(Some(())));
+    assert!(is_rejected(vec![(1, Ok::<_, u8>(Some(None::<u8>)))]));
+    assert!(is_rejected(std::collections::BTreeMap::from([(1, Some(serde_json::Value::Null))])));
+    assert_eq!(stored(&(None::<Option<u8>>, Some(Some(1)), Some(((),)))), b"\x93\xc0\x01\x91\xc0");
+    for patch in [None, Some(None)].map(|note| Patch { note }) {
+        assert_eq!(read_value::<Patch>(&stored(&patch)).unwrap(), patch);
+    }
+}
+
+#[test]
+fn some_none_fails_in_a_store_and_in_a_repartition_topic() {
+    let operators: [fn(Stream<'_, String, String>); 2] = [
+        |stream| _ = stream.map_values(|_| Some(None::<u8>)).to_table("s"),
+        |stream| stream.map_values(|_| Some(None::<u8>)).repartition("r").for_each(drop),
+    ];
+    for operator in operators {
+        let mut driver = cached(driver(|plan| operator(plan.stream(&text("a")))));
+        let error =
+            driver.send(&text("a"), "k".to_owned(), "v".to_owned()).unwrap_err().to_string();
+        assert!(error.contains("which would become `None`"), "{error}");
+    }
+}
+
+#[test]
+fn an_error_handler_gets_only_the_record_that_would_store_some_none() {
+    let mut driver = cached(driver(|plan| {
+        plan.dead_letters("dead");
+        _ = plan.stream(&text("a")).map_values(|text| Some(text.parse::<u8>().ok())).to_table("s");
+    }));
+    for value in ["1", "x"] {
+        send(&mut driver, "a", "k", value, 0);
+    }
+    assert_eq!(driver.read_raw("dead").unwrap().len(), 1);
+    assert_eq!(driver.get("s", &"k".to_owned()).unwrap(), Some(Some(Some(1_u8))));
+}
+
 fn append(row: &mut String, value: &impl AsRef<str>) {
     row.push_str(value.as_ref());
 }

@@ -160,21 +160,30 @@ fn a_default_under_an_alias_is_not_written_twice() {
 }
 
 #[test]
-fn a_state_with_some_none_is_stored_as_in_earlier_releases() {
+fn a_command_that_leaves_some_none_in_the_state_fails_and_changes_nothing() {
     #[derive(Clone, Default, Serialize, Deserialize)]
     struct Nested(u8, Option<Option<u8>>);
     impl DurableActor for Nested {
         type Key = String;
-        type Command = ();
+        type Command = (u8, bool);
         type Reply = u8;
 
-        fn handle(&mut self, (): (), _: &mut Effects<'_, Self>) -> Result<u8, BoxError> {
-            *self = Self(self.0 + 1, Some(None));
+        fn handle(
+            &mut self,
+            (amount, nests): (u8, bool),
+            _: &mut Effects<'_, Self>,
+        ) -> Result<u8, BoxError> {
+            *self = Self(self.0 + amount, nests.then_some(None));
             Ok(self.0)
         }
     }
-    let replies = Partition::default().run::<Nested>([(); 2].map(|()| asks("a", Value::Null)));
-    assert_eq!(replies, [json!({"ok": 1}), json!({"ok": 2})]);
+    // The third command leaves the encoding as it was.
+    let commands = [(1, false), (1, true), (0, true), (0, false)];
+    let replies = Partition::default().run::<Nested>(commands.map(|it| asks("a", json!(it))));
+    assert_eq!([&replies[0], &replies[3]], [&json!({"ok": 1}); 2]);
+    for reply in &replies[1..3] {
+        assert!(reply.to_string().contains("which would become `None`"), "{reply}");
+    }
 }
 
 #[test]
