@@ -9,13 +9,13 @@ use crate::cargo;
 use crate::compat::broker::fresh;
 use crate::sh::{self, Result};
 
-/// The commits of releases 0.1.0-alpha, 0.1.0, 0.1.1, 0.1.2 and 0.1.3.
-pub(crate) const COMMITS: [&str; 5] =
-    ["df8bc90", FIRST_WITH_CONNECT, LAST_WITHOUT_MIRROR, "c33607ad", LAST];
+/// The commits of releases 0.1.0-alpha, 0.1.0, 0.1.1, 0.1.2, 0.1.3 and 0.1.4.
+pub(crate) const COMMITS: [&str; 6] =
+    ["df8bc90", FIRST_WITH_CONNECT, LAST_WITHOUT_MIRROR, "c33607ad", FIRST_WITH_MIRROR, LAST];
 pub(crate) const FIRST_WITH_CONNECT: &str = "2be55e4";
 pub(crate) const LAST_WITHOUT_MIRROR: &str = "205f46aa";
 pub(crate) const FIRST_WITH_MIRROR: &str = "d7520ae2";
-pub(crate) const LAST: &str = FIRST_WITH_MIRROR;
+pub(crate) const LAST: &str = "86b62a3d";
 
 /// The crates that the released examples import.
 const IMPORTS: [&str; 14] = [
@@ -40,13 +40,13 @@ pub(crate) fn commits() -> impl Iterator<Item = &'static str> {
     COMMITS.into_iter().filter(|commit| *commit == LAST || !cargo::is_short())
 }
 
-/// Extracts the released source below the target directory.
-fn source(commit: &str) -> Result<PathBuf> {
+/// Extracts a directory of the released source below the target directory, and returns the source's root.
+fn source(commit: &str, directory: &str) -> Result<PathBuf> {
     let source =
         fresh(&std::path::absolute(sh::target().join(format!("released/{commit}/source")))?)?;
     let archive = source.with_extension("tar");
     let mut git = Command::new("git");
-    git.args(["archive", commit, "--output"]).arg(&archive);
+    git.args(["archive", commit, "--output"]).arg(&archive).arg(directory);
     sh::run(git.current_dir(sh::root())).map_err(|error| {
         format!(
             "cannot read commit {commit}; a shallow clone needs `git fetch --unshallow`: {error}"
@@ -61,7 +61,7 @@ pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
     if let Some(given) = std::env::var_os("ODEON_RELEASED_BINARY") {
         return Ok(std::path::absolute(given)?);
     }
-    let source = source(commit)?;
+    let source = source(commit, ".")?;
     eprintln!("building commit {commit}");
     let mut build =
         cargo::separate("build --quiet --locked --package odeon --bin odeon --target-dir");
@@ -75,49 +75,41 @@ pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
 /// `cargo xtask released-examples`: type-checks each released example against the libraries that
 /// `cargo test --workspace` builds. It calls rustc directly, so nothing else is compiled or linked.
 pub(crate) fn check_examples() -> Result<()> {
-    let libraries = libraries()?;
+    let libraries = libraries("--examples", &IMPORTS)?;
+    // That has compiled the current examples. A file with the same text needs no second check.
     let mut checked = BTreeSet::new();
-    COMMITS.into_iter().try_for_each(|commit| check_examples_of(commit, &libraries, &mut checked))
-}
-
-/// Skips an example whose text is in `checked`, because an earlier release has the same one.
-fn check_examples_of(
-    commit: &str,
-    libraries: &BTreeMap<String, String>,
-    checked: &mut BTreeSet<Vec<u8>>,
-) -> Result<()> {
-    let source = source(commit)?;
-    let mut count = 0;
-    for example in fs::read_dir(source.join("examples"))? {
-        let example = example?.path();
-        count += 1;
-        if !checked.insert(fs::read(&example)?) {
-            continue;
-        }
-        let mut rustc = Command::new("rustc");
-        rustc.args(["--edition=2024", "--emit=metadata", "--allow=deprecated"]);
-        rustc.arg(example).arg("--out-dir").arg(&source);
-        rustc.arg(format!("-Ldependency={}", sh::target().join("debug/deps").display()));
-        for (name, file) in libraries {
-            rustc.arg(format!("--extern={name}={file}"));
-        }
-        sh::run(rustc.current_dir(sh::root()))?;
+    for example in fs::read_dir(sh::root().join("examples"))? {
+        checked.insert(fs::read(example?.path())?);
     }
-    println!("the {count} examples of {commit} compile unchanged");
+    for commit in COMMITS {
+        let source = source(commit, "examples")?;
+        for example in fs::read_dir(source.join("examples"))? {
+            let example = example?.path();
+            if checked.insert(fs::read(&example)?) {
+                let mut rustc = Command::new("rustc");
+                rustc.args(["--edition=2024", "--emit=metadata", "--allow=deprecated"]);
+                rustc.arg(example).arg("--out-dir").arg(&source).args(&libraries);
+                sh::run(rustc.current_dir(sh::root()))?;
+            }
+        }
+        println!("the examples of {commit} compile unchanged");
+    }
     Ok(())
 }
 
-/// Builds the current examples, and returns the library file of each of [`IMPORTS`].
-fn libraries() -> Result<BTreeMap<String, String>> {
-    let mut libraries = BTreeMap::new();
-    for message in cargo::messages(&mut cargo::command("build --quiet --workspace --examples"))? {
+/// Builds `targets` of the workspace, and returns the arguments with which rustc or rustdoc imports `crates`.
+pub(crate) fn libraries(targets: &str, crates: &[&str]) -> Result<Vec<String>> {
+    let mut files = BTreeMap::new();
+    let mut build = cargo::command(&format!("build --quiet --workspace {targets}"));
+    for message in cargo::messages(&mut build)? {
         let name = message["target"]["name"].as_str().unwrap_or_default();
         let file = message["filenames"][0].as_str().unwrap_or_default();
         // Procedural macros have their own build of serde, without `derive`.
         let is_host = name == "serde" && !message["features"].to_string().contains("\"derive\"");
-        if IMPORTS.contains(&name) && file.ends_with(".rlib") && !is_host {
-            libraries.insert(name.to_owned(), file.to_owned());
+        if crates.contains(&name) && file.ends_with(".rlib") && !is_host {
+            files.insert(name.to_owned(), file.to_owned());
         }
     }
-    Ok(libraries)
+    let search = format!("-Ldependency={}", sh::target().join("debug/deps").display());
+    Ok(files.iter().map(|(name, file)| format!("--extern={name}={file}")).chain([search]).collect())
 }
