@@ -41,6 +41,7 @@ mod remote_reads;
 mod scripts;
 mod sh;
 mod share_sequences;
+mod signatures;
 mod sim;
 mod streams;
 mod tidy;
@@ -234,6 +235,12 @@ enum Command {
     Release(release::Arguments),
     /// Check that the examples of the released commits compile unchanged against the current libraries
     ReleasedExamples,
+    /// Check that no public signature of the last release has changed
+    Signatures {
+        /// If none has, replace the list with the current signatures; for the commit of a release
+        #[arg(long)]
+        write: bool,
+    },
     /// Upgrade a cluster from each released commit to the current build, node by node under load
     Upgrade(upgrade::Arguments),
     /// Build a tarball and a Debian package in target/packages
@@ -297,6 +304,7 @@ fn main() -> ExitCode {
         Command::Tidy => tidy::run().map_err(Into::into),
         Command::Release(arguments) => release::run(&arguments),
         Command::ReleasedExamples => released::check_examples(),
+        Command::Signatures { write } => signatures::run(write),
         Command::Upgrade(arguments) => upgrade::run(&arguments),
         Command::Package(arguments) => package::run(&arguments),
         Command::Portable(arguments) => portable::run(&arguments),
