@@ -6,7 +6,11 @@ use crate::cargo;
 use crate::sh::{self, Result};
 
 /// Arguments of `cargo tree` for a build, and the remedy if it differs from the workspace's.
-const BUILDS: [(&str, &str); 2] = [
+const BUILDS: [(&str, &str); 3] = [
+    (
+        "--package odeon-client-docs",
+        "`.ci/changed` needs the workspace's features; add them to tests/client-docs/Cargo.toml",
+    ),
     (
         "--package odeon --edges no-dev",
         "a test enables a feature that `cargo run` lacks; remove it, or enable it for the node too",
