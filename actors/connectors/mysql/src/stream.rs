@@ -94,7 +94,7 @@ pub(crate) async fn follow(
         event = dump.next().await.map_err(|failure| {
             let error = match failure.code {
                 // The restart finds out whether the binlog is gone. Another reader with the same id also causes this.
-                Some(BINLOG_UNAVAILABLE) => ConnectError::retriable(failure.error),
+                Some(BINLOG_UNAVAILABLE) => failure.error.into_retriable(),
                 _ => failure.error,
             };
             error.in_context(format_args!(

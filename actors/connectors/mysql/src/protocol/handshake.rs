@@ -66,7 +66,7 @@ fn greeting(packet: &[u8]) -> Result<(u32, Challenge)> {
     let mut reader = Reader::new(packet);
     match reader.byte()? {
         10 => {}
-        ERROR => return Err(ConnectError::retriable(Failure::of_packet(packet).error)),
+        ERROR => return Err(Failure::of_packet(packet).error.into_retriable()),
         _ => {
             return Err(ConnectError::fatal("the server does not speak MySQL's protocol"));
         }
@@ -100,7 +100,7 @@ async fn authenticate(
         let reply = match &packet[..] {
             [OK, ..] => return Ok(()),
             // The server may reject a login only for a time, as while a password is rotated.
-            [ERROR, ..] => return Err(ConnectError::retriable(Failure::of_packet(&packet).error)),
+            [ERROR, ..] => return Err(Failure::of_packet(&packet).error.into_retriable()),
             [END, switch @ ..] => {
                 let mut reader = Reader::new(switch);
                 challenge.plugin = lossy(reader.terminated());
