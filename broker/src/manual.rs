@@ -71,7 +71,7 @@ struct QueuesReference;
 struct EmbeddingReference;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/reference/security-sasl.md")]
+#[doc = include_str!("../../docs/security/logins.md")]
 struct SaslReference;
 
 #[cfg(doctest)]

@@ -143,17 +143,19 @@ def security(reader: Reader) -> None:
     reader.run("! odeon topic list --timeout 1", "TLS")
 
 
-def sasl(reader: Reader) -> None:
+def logins(reader: Reader) -> None:
+    """Only SCRAM. Kerberos needs another build and a KDC, and the HTTP example prompts for a password."""
     start, add_user = reader.block("--add-scram").split("&\n")
     reader.serve(start)
     reader.run(add_user, "alice")
 
 
-def acls(reader: Reader) -> None:
+def access(reader: Reader) -> None:
     """This page and those after it need the secured node and its administrator."""
     reader.serve(reader.block("secure init", "security.md").splitlines()[-1])
     reader.environment["ODEON_COMMAND_CONFIG"] = "odeon-secure/admin.properties"
     reader.run(reader.block("acl allow"), "User:bob")
+    reader.run(reader.block("quota set"), "consumer_byte_rate")
 
 
 PROCEDURES = "it needs several machines, and `xtask procedures` runs it"
@@ -196,13 +198,9 @@ PAGES = {
     "upgrading.md": lambda reader: reader.run(reader.block("cluster upgrade")),
     "backup.md": PROCEDURES,
     "security.md": security,
-    "security/migration.md": PROCEDURES,
-    "security/tls.md": "its command is Kafka's, for a node on another machine",
-    "security/sasl.md": sasl,
-    "security/kerberos.md": "it needs another build and a KDC; see `xtask kerberos`",
-    "security/acls.md": acls,
-    "security/quotas.md": lambda reader: reader.run(reader.block("quota set"), "consumer_byte_rate"),
-    "security/http.md": "it prompts for a password, and its addresses are examples",
+    "security/logins.md": logins,
+    "security/access.md": access,
+    "security/rotation.md": PROCEDURES,
     "security/worker.md": lambda reader: reader.run(reader.block("acl add"), "etl"),
 }
 

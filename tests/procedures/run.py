@@ -17,7 +17,7 @@ from pathlib import Path
 from load import Load
 from machines import Machines, blocks, name_hosts, until
 
-MIGRATION, MAINTENANCE, BACKUP = "security/migration.md", "maintenance.md", "backup.md"
+SECURITY, ROTATION, MAINTENANCE, BACKUP = "security.md", "security/rotation.md", "maintenance.md", "backup.md"
 
 
 def alice(machines: Machines, port: int) -> dict[str, str]:
@@ -49,7 +49,7 @@ def secure(machines: Machines) -> None:
         machines.restart()
         load.check(step)
 
-    stores, listener, users, links, acls, closing = blocks(MIGRATION, "Move to TLS, logins and ACLs")
+    stores, listener, users, links, acls, closing = blocks(SECURITY, "Move to TLS, logins and ACLs")
     machines.run(stores)
     roll("add a secured listener", listener)
     machines.run(users)
@@ -61,7 +61,7 @@ def secure(machines: Machines) -> None:
     machines.run("ODEON_USER=alice ODEON_PASSWORD=$(<alice.password) odeon user list 2> denial || true",
                  "grep AUTHORIZATION_FAILED denial")
 
-    secret, both = blocks(MIGRATION, "Replace the cluster secret")
+    secret, both = blocks(ROTATION, "Replace the cluster secret")
     machines.run(secret)
     roll("add a cluster secret", both)
     machines.run("for host in a b c; do ssh $host sed -i /secret.previous/d server.properties; done")
@@ -70,7 +70,7 @@ def secure(machines: Machines) -> None:
 
 
 def start_secured(machines: Machines) -> Load:
-    machines.run(blocks("security.md", "Three nodes")[0])
+    machines.run(blocks(SECURITY, "Three nodes")[0])
     (machines.prelude,) = blocks(MAINTENANCE, "Maintaining a cluster")
     machines.configure("log.dirs=odeon-data-3,disk-2\n", "c")
     machines.start()
@@ -91,7 +91,7 @@ def is_issued_by(host: str, authority: Path) -> bool:
 
 
 def replace_ca(machines: Machines, load: Load) -> None:
-    trust, issue, retire = blocks(MIGRATION, "Replace the certificate authority")
+    trust, issue, retire = blocks(ROTATION, "Replace the certificate authority")
     machines.run(trust)
     load.restart()
     machines.run(issue)
