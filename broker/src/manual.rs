@@ -63,10 +63,6 @@ struct ClientReference;
 struct TypedConsumersReference;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/reference/queues.md")]
-struct QueuesReference;
-
-#[cfg(doctest)]
 #[doc = include_str!("../../docs/reference/embedding.md")]
 struct EmbeddingReference;
 

@@ -3,7 +3,7 @@
 //
 // Usage: ShareSequences KAFKA ODEON FIRST_SEED SEEDS
 //
-// The sequences avoid the differences that docs/reference/queues.md lists. They use one partition, stay below the limit
+// The sequences avoid the differences that docs/queues.md lists. They use one partition, stay below the limit
 // of locks, have no transactions, do not release records in a fetch, and acknowledge only offsets that were delivered.
 
 import java.io.*;
