@@ -1,4 +1,4 @@
-//! The pipeline of `docs/connect/avro.md`, with that page's configurations, and its output read by Python.
+//! The pipeline of `docs/connect/data.md`, with that page's first three configurations, and its output read by Python.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::*;
 
-const MANUAL: &str = include_str!("../../../docs/connect/avro.md");
+const MANUAL: &str = include_str!("../../../docs/connect/data.md");
 const TOPIC: &str = "shop.public.orders";
 const BUCKET: &str = "archive";
 const REGISTRY_PASSWORD: &str = "registry-hunter2";

@@ -3,7 +3,7 @@
 //
 // Arguments: SEED ROUNDS FILE. `cargo xtask connect-data` compiles and runs it.
 //
-// The generators stay clear of the deliberate differences that docs/reference/connect-data.md lists; unit tests cover those.
+// The generators stay clear of the deliberate differences that docs/connect/data.md lists; unit tests cover those.
 
 import com.fasterxml.jackson.databind.*;
 import com.fasterxml.jackson.databind.node.*;
