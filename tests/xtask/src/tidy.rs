@@ -10,7 +10,7 @@
 //! | biased | every `select!` in a node is `biased`, so that a simulation repeats from its seed |
 //! | handlers | a handler `NN_api.rs` starts with its table of versions |
 //! | sizes | outside tests and generated code: 900 lines in a file, 100 in a function, 120 columns |
-//! | guide | a page of the manual's guide has at most 1,200 words |
+//! | manual | the manual's written words, without generated text, have a limit in total |
 //! | paths | no file contains a path of a developer's machine |
 
 mod features;
@@ -231,7 +231,9 @@ const THIS_FILE: &str = "tests/xtask/src/tidy.rs";
 const LINES_MAX: usize = 900;
 const FUNCTION_LINES_MAX: usize = 100;
 const COLUMNS_MAX: usize = 120;
-const GUIDE_WORDS_MAX: usize = 1_200;
+const MANUAL_WORDS_MAX: usize = 164_500;
+/// The only page that is generated as a whole, without markers.
+const GENERATED_PAGE: &str = "docs/connect/reference.md";
 
 /// Checks everything and lists every fault found.
 pub(crate) fn run() -> Result<(), String> {
@@ -239,8 +241,7 @@ pub(crate) fn run() -> Result<(), String> {
     let mut faults = Vec::new();
     dependencies(&mut faults)?;
     features::check(&mut faults).map_err(|error| error.to_string())?;
-    let index =
-        fs::read_to_string("docs/README.md").map_err(|error| format!("docs/README.md: {error}"))?;
+    let mut words = 0;
     for file in &files {
         location(file, &mut faults);
         let Ok(text) = fs::read_to_string(file) else {
@@ -248,7 +249,7 @@ pub(crate) fn run() -> Result<(), String> {
         };
         let name = file.to_string_lossy().into_owned();
         machine_paths(&name, &text, &mut faults);
-        guide_page(&index, &name, &text, &mut faults);
+        words += written_words(&name, &text);
         if name.ends_with(".rs") {
             layers(&name, &text, &mut faults);
             libraries(&name, &text, &mut faults);
@@ -257,6 +258,7 @@ pub(crate) fn run() -> Result<(), String> {
             sizes(&name, &text, &mut faults);
         }
     }
+    manual_size(words, &mut faults);
     if faults.is_empty() {
         println!("tidy: checked {} files, no problems", files.len());
         return Ok(());
@@ -373,16 +375,29 @@ fn machine_paths(name: &str, text: &str, faults: &mut Vec<String>) {
     }
 }
 
-/// The guide consists of the pages that the manual's index links before its reference part.
-fn guide_page(index: &str, name: &str, text: &str, faults: &mut Vec<String>) {
-    let Some(page) = name.strip_prefix("docs/") else {
-        return;
-    };
-    let guide = index.split("\n## Reference").next().unwrap_or_default();
-    let count = text.split_whitespace().count();
-    if count > GUIDE_WORDS_MAX && guide.contains(&format!("]({page})")) {
+/// The words that a file adds to the manual, without generated text.
+fn written_words(name: &str, text: &str) -> usize {
+    if !name.starts_with("docs/") || !name.ends_with(".md") || name == GENERATED_PAGE {
+        return 0;
+    }
+    let mut is_generated = false;
+    let mut words = 0;
+    for line in text.lines() {
+        if line.starts_with("<!-- generated: ") {
+            is_generated = true;
+        } else if line == "<!-- end of generated text -->" {
+            is_generated = false;
+        } else if !is_generated {
+            words += line.split_whitespace().count();
+        }
+    }
+    words
+}
+
+fn manual_size(words: usize, faults: &mut Vec<String>) {
+    if words > MANUAL_WORDS_MAX {
         faults.push(format!(
-            "{name}: has {count} words; a guide page may have {GUIDE_WORDS_MAX}, so move details to docs/reference"
+            "docs: the manual has {words} written words and may have {MANUAL_WORDS_MAX}; remove what is said twice"
         ));
     }
 }
@@ -519,15 +534,22 @@ mod tests {
     }
 
     #[test]
-    fn only_guide_pages_have_a_word_limit() {
-        let index = "## Guide\n[A](a.md)\n## Reference\n[A](reference/a.md)";
-        for (name, count, expected) in
-            [("docs/a.md", 1_200, 0), ("docs/a.md", 1_201, 1), ("docs/reference/a.md", 1_201, 0)]
+    fn only_the_written_text_of_the_manual_is_counted() {
+        let text = "a b\n<!-- generated: x -->\nc d\n<!-- end of generated text -->\ne\n";
+        for (name, expected) in
+            [("docs/a/b.md", 3), ("docs/a.svg", 0), ("README.md", 0), (GENERATED_PAGE, 0)]
         {
-            let mut faults = Vec::new();
-            guide_page(index, name, &"word\n".repeat(count), &mut faults);
-            assert_eq!(faults.len(), expected, "{name}: {faults:?}");
+            assert_eq!(written_words(name, text), expected, "{name}");
         }
+    }
+
+    #[test]
+    fn the_manual_has_a_total_word_limit() {
+        let mut faults = Vec::new();
+        manual_size(MANUAL_WORDS_MAX, &mut faults);
+        assert_eq!(faults.len(), 0, "{faults:?}");
+        manual_size(MANUAL_WORDS_MAX + 1, &mut faults);
+        assert_eq!(faults.len(), 1, "{faults:?}");
     }
 
     #[test]
