@@ -63,15 +63,11 @@ struct ClientReference;
 struct TypedConsumersReference;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/reference/queues.md")]
-struct QueuesReference;
-
-#[cfg(doctest)]
 #[doc = include_str!("../../docs/reference/embedding.md")]
 struct EmbeddingReference;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/reference/security-sasl.md")]
+#[doc = include_str!("../../docs/security/logins.md")]
 struct SaslReference;
 
 #[cfg(doctest)]
