@@ -131,7 +131,10 @@ impl Site {
             self.set_store_faults(StoreFaults::default());
         }
         self.until("it uploads", || self.has_uploaded(end)).await;
-        let (start, kept) = (self.world.manifest().log_start as usize, self.first_kept());
+        let (manifest, kept) = (self.world.manifest(), self.first_kept());
+        // A rebuilt manifest lists the expired offsets as a gap without objects, until the cluster may delete.
+        let gap = manifest.segments.first().filter(|first| first.attempt == 0);
+        let start = gap.map_or(manifest.log_start, |gap| gap.end_offset) as usize;
         assert!(
             start <= kept,
             "the store starts at offset {start}, but only {kept} records have expired"
