@@ -23,6 +23,10 @@ pub(crate) fn create_folder(disk: &SharedDisk, folder: &Path, topic_id: Uuid) ->
     }
     disk.create_dir_all(folder).at("creating", folder)?;
     let staged = folder.with_file_name("partition.metadata.tmp");
+    if disk.exists(&staged) {
+        // A crash left it. If it were rewritten, a power loss could bring back its old topic id under the new name.
+        disk.remove_file(&staged).at("removing", &staged)?;
+    }
     write_to(disk, &staged, topic_id)?;
     disk.rename(&staged, &folder.join(PARTITION_METADATA)).at("renaming", &staged)
 }
