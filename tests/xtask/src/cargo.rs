@@ -86,3 +86,22 @@ fn the_runner_hides_the_users_variables_from_tests_but_not_from_a_node() {
     assert_eq!(inherited("xtask", ""), ["https_proxy"]);
     assert_eq!(inherited("odeon", ""), all);
 }
+
+#[test]
+fn the_compiler_script_is_incremental_from_the_second_build_and_lints_on_request() {
+    let directory = crate::compat::broker::fresh(&sh::target().join("compiler-test")).unwrap();
+    let (source, state) = (directory.join("a.rs"), directory.join("incremental"));
+    std::fs::write(&source, "pub fn a() -> u8 { return 1; }").unwrap();
+    let compile = |linted: &str| {
+        let mut script = Command::new(sh::root().join(".cargo/compiler"));
+        script.args("rustc --crate-name a --crate-type lib --emit=dep-info,metadata".split(' '));
+        script.arg(&source).arg("--out-dir").arg(&directory);
+        script.args(["-C", &format!("incremental={}", state.display())]);
+        script.env("CARGO_PKG_NAME", "a").env("LINTED_CRATES", linted).output().unwrap()
+    };
+    assert!(compile("").status.success() && !state.exists());
+    assert!(compile("ab").status.success() && state.exists());
+    let linted = compile("b a");
+    assert!(!linted.status.success());
+    assert!(String::from_utf8_lossy(&linted.stderr).contains("needless_return"), "{linted:?}");
+}
