@@ -166,6 +166,10 @@ pub trait DiskFile: Send + Sync + Debug {
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
         self.read_at(buf, offset).map(Some)
     }
+    /// Makes this handle read from the device only what a call asks for. A disk may ignore it.
+    fn disable_readahead(&self) {}
+    /// Starts to read `len` bytes at `offset` into the page cache, and does not wait for them. A disk may ignore it.
+    fn prefetch(&self, _offset: u64, _len: u64) {}
     /// Whether [`DiskFile::send_at`] works.
     fn can_send(&self) -> bool {
         false

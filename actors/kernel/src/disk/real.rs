@@ -201,6 +201,21 @@ impl DiskFile for RealFile {
     }
 
     #[cfg(target_os = "linux")]
+    fn disable_readahead(&self) {
+        if uses_linux_calls() {
+            // Reads are correct without the advice.
+            let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::Random);
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn prefetch(&self, offset: u64, len: u64) {
+        if uses_linux_calls() {
+            linux::prefetch(&self.file, offset, len);
+        }
+    }
+
+    #[cfg(target_os = "linux")]
     fn can_send(&self) -> bool {
         uses_linux_calls()
     }

@@ -182,6 +182,10 @@ impl DiskFile for TailedFile {
         Ok(read.map(|read| if read == before { read + copied } else { read }))
     }
 
+    fn prefetch(&self, offset: u64, len: u64) {
+        self.file.prefetch(offset, len);
+    }
+
     fn can_send(&self) -> bool {
         self.file.can_send()
     }

@@ -2,11 +2,12 @@
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{AtFlags, CWD, FallocateFlags, Mode, OFlags};
+use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags, Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use super::RealFile;
@@ -18,6 +19,8 @@ const APART_BYTES: u64 = 256 << 10;
 const WRITE_BACK_STEP_BYTES: u64 = 1 << 20;
 /// How much of a file's end is written back in steps: what a journal file of the default size can cover.
 const WRITE_BACK_BYTES: u64 = 64 << 20;
+/// Linux silently shortens a prefetch to the device's readahead or its largest request. This is the default readahead.
+const PREFETCH_STEP_BYTES: usize = 128 << 10;
 /// `TMPFS_MAGIC` and `RAMFS_MAGIC`.
 const MEMORY_FILE_SYSTEMS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
@@ -87,6 +90,15 @@ pub(super) fn send_at(
     len: usize,
 ) -> io::Result<usize> {
     Ok(rustix::fs::sendfile(socket, file, Some(&mut offset), len)?)
+}
+
+/// See [`DiskFile::prefetch`]. Each call names the whole rest, so that the device gets requests as large as it takes.
+pub(super) fn prefetch(file: &File, offset: u64, len: u64) {
+    for done in (0..len).step_by(PREFETCH_STEP_BYTES) {
+        let rest = NonZeroU64::new(len - done);
+        // The read that follows reports a failing disk.
+        let _ = rustix::fs::fadvise(file, offset + done, rest, Advice::WillNeed);
+    }
 }
 
 pub(super) fn read_cached_at(

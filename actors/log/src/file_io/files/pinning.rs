@@ -98,6 +98,12 @@ impl DiskFile for PinningFile {
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
         self.file.read_cached_at(buf, offset)
     }
+    fn disable_readahead(&self) {
+        self.file.disable_readahead();
+    }
+    fn prefetch(&self, offset: u64, len: u64) {
+        self.file.prefetch(offset, len);
+    }
     fn can_send(&self) -> bool {
         self.file.can_send()
     }
