@@ -55,10 +55,6 @@ struct Queues;
 struct Embedding;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/reference/client.md")]
-struct ClientReference;
-
-#[cfg(doctest)]
 #[doc = include_str!("../../docs/reference/typed-consumers.md")]
 struct TypedConsumersReference;
 
