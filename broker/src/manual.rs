@@ -59,10 +59,6 @@ struct Embedding;
 struct TypedConsumersReference;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/reference/embedding.md")]
-struct EmbeddingReference;
-
-#[cfg(doctest)]
 #[doc = include_str!("../../docs/security/logins.md")]
 struct SaslReference;
 
