@@ -12,9 +12,6 @@ struct Windows;
 #[doc = include_str!("../../../docs/streams/joins.md")]
 struct Joins;
 
-#[doc = include_str!("../../../docs/streams/testing.md")]
-struct Testing;
-
 #[doc = include_str!("../../../docs/streams/running.md")]
 struct Running;
 
@@ -32,6 +29,3 @@ struct DurableReplies;
 
 #[doc = include_str!("../../../docs/reference/durable-calls.md")]
 struct DurableCallsReference;
-
-#[doc = include_str!("../../../docs/reference/streams-operators.md")]
-struct OperatorsReference;
