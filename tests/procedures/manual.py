@@ -177,7 +177,7 @@ PAGES = {
     "connect/datagen.md": lambda reader: reader.follow(reader.block("connector create"), '"orderid"'),
     "connect/http.md": http_sink,
     "connect/singer.md": "it installs a tap in /opt; see `xtask connect singer`",
-    **{f"connect/{name}.md": SERVER for name in ("sql", "search", "s3", "mqtt", "mqtt-sink")},
+    **{f"connect/{name}.md": SERVER for name in ("sql", "search", "s3", "mqtt")},
     **{f"connect/{name}.md": SERVER for name in ("copy", "postgres", "mysql", "incremental-snapshots", "pipeline")},
     "connect/cdc.md": "its commands need a running Debezium",
     "client.md": "its command builds documentation",

@@ -1,7 +1,7 @@
 //! The MQTT source and sink of Odeon Connect, with the keys and records of Confluent's MQTT connectors.
 //!
 //! The source acknowledges a message only after its record is committed in Kafka, and the sink commits a record only
-//! after the broker has acknowledged its message. The manual is `docs/connect/mqtt.md` and `mqtt-sink.md`.
+//! after the broker has acknowledged its message. The manual is `docs/connect/mqtt.md`.
 
 mod broker;
 mod check;
