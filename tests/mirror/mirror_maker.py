@@ -21,7 +21,7 @@ def manual() -> str:
     """The manual's settings, with its changes for a single broker."""
     prefixes = ("", "checkpoints.topic.", "offset-syncs.topic.", "config.storage.", "offset.storage.",
                 "status.storage.")
-    (properties,) = blocks("reference/migrating.md", "The way back to Kafka")
+    (properties,) = blocks("migrating.md", "The way back to Kafka")
     return properties + "".join(f"{x}replication.factor=1\n" for x in prefixes)
 
 
