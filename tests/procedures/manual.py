@@ -166,6 +166,7 @@ PAGES = {
     "install.md": "it installs Odeon; see `xtask package`",
     "containers.md": "it needs containers; see `xtask containers`",
     "testcontainers.md": "it needs containers; see `xtask containers`",
+    "concepts.md": lambda reader: reader.run(reader.block("produce hello"), "^it works$"),
     "applications.md": applications,
     "console.md": console,
     "troubleshooting.md": "its addresses are examples",
