@@ -28,7 +28,10 @@ impl DurableActor for Customer {
 
     fn handle(&mut self, step: Step, effects: &mut Effects<'_, Self>) -> Result<Receipt, BoxError> {
         match step {
-            Step::Place(cents) => effects.reply_after(&CHARGE, cents),
+            Step::Place(cents) => {
+                effects.reply_after_call(&CHARGE, cents);
+                Ok(Ok(String::new())) // discarded, because the caller waits for `Charged`
+            }
             // This reply goes to the caller of `Place`.
             Step::Charged(receipt) => Ok(receipt.inspect(|_| self.paid_orders += 1)),
         }

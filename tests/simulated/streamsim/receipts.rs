@@ -80,7 +80,10 @@ impl DurableActor for Agent {
         effects: &mut Effects<'_, Self>,
     ) -> Result<(), BoxError> {
         let key = effects.key().clone();
-        command.map_or(Ok(()), |command| effects.reply_after(&ASK, (key, command)))
+        if let Some(command) = command {
+            effects.reply_after_call(&ASK, (key, command));
+        }
+        Ok(())
     }
 }
 

@@ -25,7 +25,7 @@ pub const STATES: [&str; 6] = ["held", "waiting", "interrupted", "failing", "run
 /// How much of an argument or a command is listed.
 const SHOWN_BYTES: usize = 200;
 
-/// Precedes the reply handle after the argument or the result of a `reply_after` call. JSON never contains it, so a
+/// Precedes the reply handle after the argument or the result of a `reply_after_call`. JSON never contains it, so a
 /// host of 0.1.3, which would not reply, cannot decode either and leaves them to a newer host.
 pub const BEFORE_HANDLE: u8 = 0x1e;
 

@@ -69,8 +69,8 @@ pub enum AskError {
     /// The command may have taken effect, or may do so later. Only [`Caller::ask_with_id`] can be repeated safely.
     #[error("the outcome of the command is unknown: {0}")]
     OutcomeUnknown(String),
-    /// The command took effect and used [`reply_after`](crate::Effects::reply_after), but the call or its result became
-    /// a dead letter, as when the handler returns an error for the result.
+    /// The command took effect and used [`reply_after_call`](crate::Effects::reply_after_call), but the call or its
+    /// result became a dead letter, as when the handler returns an error for the result.
     #[error("the command took effect, but the result of its call was not handled: {0}")]
     Unfinished(String),
 }

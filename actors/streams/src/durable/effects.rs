@@ -176,25 +176,37 @@ impl<'a, A: DurableActor> Effects<'a, A> {
     }
 
     /// Requests a call, and passes the command's caller on to the command with its result. What the handler returns
-    /// there is the reply, unless it uses `reply_after` or [`reply_later`](Self::reply_later) again.
-    /// A second `reply_after` in one command fails that command.
+    /// there is the reply, unless it uses this method or [`reply_later`](Self::reply_later) again.
     ///
-    /// # Errors
-    /// Always, because there is no reply yet. Return the result unchanged: the host takes this error as a success.
-    pub fn reply_after<In: Serialize + 'static, Out: 'static>(
+    /// The current handler continues. The value that it returns is discarded, but an error still rejects the command,
+    /// and then no call is made. A second use in one command fails that command.
+    pub fn reply_after_call<In: Serialize + 'static, Out: 'static>(
         &mut self,
         call: &Call<A, In, Out>,
         argument: In,
-    ) -> Result<A::Reply, BoxError> {
+    ) {
         if std::mem::replace(&mut self.has_reply_after, true) {
             self.add(|_| {
                 Err(failed(
-                    "a command can use `reply_after` only once; use `call` for its other calls",
+                    "a command can reply after a call only once; use `call` for its other calls",
                 ))
             });
         }
         let caller = self.reply_later();
         self.request(call, argument, &caller);
+    }
+
+    /// Like [`reply_after_call`](Self::reply_after_call), with a result for the handler to return.
+    ///
+    /// # Errors
+    /// Always, because there is no reply yet. Return the result unchanged: the host takes this error as a success.
+    #[deprecated(note = "use `reply_after_call`; `?` on this result skips the rest of the handler")]
+    pub fn reply_after<In: Serialize + 'static, Out: 'static>(
+        &mut self,
+        call: &Call<A, In, Out>,
+        argument: In,
+    ) -> Result<A::Reply, BoxError> {
+        self.reply_after_call(call, argument);
         Err(RepliesAfter.into())
     }
 

@@ -107,7 +107,7 @@ pub(super) struct HeldRow {
 #[derive(Serialize, Deserialize)]
 pub(super) struct CallRow {
     pub(super) actor: Binary,
-    /// As JSON, and then the handle if `reply_after` has requested the call.
+    /// As JSON, and then the handle if `reply_after_call` has requested the call.
     pub(super) argument: String,
     pub(super) headers: StoredHeaders,
     pub(super) idempotency_key: String,

@@ -56,7 +56,7 @@ pub(super) enum Outcome<R> {
     Ok(R),
     Rejected(String),
     Failed(String),
-    /// The command took effect, but the result of its `reply_after` call did not.
+    /// The command took effect, but the result of its `reply_after_call` did not.
     Unfinished(String),
     /// The actor replies later. This is only stored, but a host of 0.1.2 sends it in reply to a repeated request.
     Pending(Pending),

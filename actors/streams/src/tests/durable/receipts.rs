@@ -16,6 +16,8 @@ enum Order {
     Charged(Result<String, CallError>),
     Withdraw(u32),
     ChargeTwice,
+    ChargeAndReject,
+    ChargeDeprecated,
 }
 
 const RESERVE: Call<Customer, u32, ()> =
@@ -33,19 +35,24 @@ impl DurableActor for Customer {
         order: Order,
         effects: &mut Effects<'_, Self>,
     ) -> Result<String, BoxError> {
-        self.0 += 1;
         match order {
-            Order::Place(cents) => effects.reply_after(&RESERVE, cents),
-            Order::Reserved(cents) => effects.reply_after(&CHARGE, cents),
+            Order::Place(cents) => effects.reply_after_call(&RESERVE, cents),
+            Order::Reserved(cents) => effects.reply_after_call(&CHARGE, cents),
             Order::ChargeTwice => {
-                effects.reply_after(&CHARGE, 1).or_else(|_| effects.reply_after(&CHARGE, 2))
+                self.handle(Order::Reserved(1), effects)?;
+                self.handle(Order::Reserved(2), effects)?;
             }
-            Order::Charged(receipt) => Ok(receipt?),
-            Order::Withdraw(cents) => {
-                effects.cancel_call(&CHARGE, cents);
-                Ok(String::new())
+            Order::ChargeAndReject => {
+                self.handle(Order::Reserved(1), effects)?;
+                return Err("over the limit".into());
             }
+            #[expect(deprecated, reason = "tests it")]
+            Order::ChargeDeprecated => return effects.reply_after(&CHARGE, 1),
+            Order::Charged(receipt) => return Ok(receipt.inspect(|_| self.0 += 1)?),
+            Order::Withdraw(cents) => effects.cancel_call(&CHARGE, cents),
         }
+        self.0 += 1;
+        Ok(String::new())
     }
 }
 
@@ -133,8 +140,20 @@ fn the_handle_in_a_call_of_format_17_keeps_its_layout() {
 }
 
 #[test]
-fn a_second_reply_after_fails_the_command_and_makes_no_call() {
+fn the_deprecated_reply_after_still_answers_its_caller() {
     let mut driver = Driver::new(orders().topology().unwrap());
+    let ask =
+        |driver: &mut Driver| driver.ask_with_id(&orders(), "i", "a", Order::ChargeDeprecated);
+    assert!(matches!(ask(&mut driver), Err(AskError::OutcomeUnknown(_))));
+    driver.complete_calls(&CHARGE, |_, _| Ok("paid".to_owned())).unwrap();
+    assert_eq!(ask(&mut driver).unwrap(), "paid");
+}
+
+#[test]
+fn a_later_error_or_a_second_reply_after_call_fails_the_command_and_makes_no_call() {
+    let mut driver = Driver::new(orders().topology().unwrap());
+    let reply = driver.ask(&orders(), "a", Order::ChargeAndReject);
+    assert_eq!(reply, Err(AskError::Rejected("over the limit".to_owned())));
     let reply = driver.ask(&orders(), "a", Order::ChargeTwice);
     assert!(matches!(reply, Err(AskError::Failed(reason)) if reason.contains("only once")));
     assert_eq!(driver.complete_calls(&CHARGE, |_, _| Ok(String::new())).unwrap(), 0);
