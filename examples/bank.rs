@@ -48,6 +48,7 @@ impl DurableActor for Account {
     type Key = String;
     type Command = Command;
     type Reply = u64;
+    const STRICT_STATE: bool = true;
 
     fn handle(
         &mut self,

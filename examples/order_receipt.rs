@@ -25,6 +25,8 @@ impl DurableActor for Customer {
     type Key = String;
     type Command = Step;
     type Reply = Receipt;
+    // In a deploy, an actor waits for a newer host if its state uses a field that this one lacks.
+    const STRICT_STATE: bool = true;
 
     fn handle(&mut self, step: Step, effects: &mut Effects<'_, Self>) -> Result<Receipt, BoxError> {
         match step {

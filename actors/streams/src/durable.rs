@@ -72,6 +72,7 @@ use crate::{
 ///     type Key = String;
 ///     type Command = i32;
 ///     type Reply = u32;
+///     const STRICT_STATE: bool = true;
 ///
 ///     fn handle(&mut self, change: i32, _: &mut Effects<'_, Self>) -> Result<u32, BoxError> {
 ///         self.0 = self.0.checked_add_signed(change).ok_or("out of stock")?;
@@ -98,8 +99,9 @@ pub trait DurableActor: Stored + Default {
     /// an actor with a higher version alone. Default: 0.
     const VERSION: u32 = 0;
 
-    /// Whether every change waits for a newer release while the state has a field that this one does not know and that
-    /// does not have its default. Default: no, so a change that seems to leave the field in place keeps it.
+    /// Whether every command waits for a newer release while the state has a field that this one does not know and that
+    /// does not have its default. Set it in new code. Default: no, so a command that seems to leave the field in place
+    /// runs, and its changes and its reply are computed without the field.
     const STRICT_STATE: bool = false;
 
     /// Converts the state of a lower [`VERSION`](Self::VERSION). The result is stored with the actor's next change, so

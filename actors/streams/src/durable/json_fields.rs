@@ -179,6 +179,12 @@ pub(crate) fn decode_whole<C: Serialize + DeserializeOwned>(json: &[u8]) -> Resu
     Ok(command)
 }
 
+/// Whether a command has marks, and a field that this release drops.
+pub(super) fn drops_default<C: Serialize + DeserializeOwned>(marked: &[u8]) -> bool {
+    let (json, flags) = super::marks::split_json(marked);
+    !flags.is_empty() && decode_whole::<C>(json).is_err()
+}
+
 /// The findings of the release that requested a call, as checksums.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Unread(BTreeSet<u32>);

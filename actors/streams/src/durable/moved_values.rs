@@ -25,8 +25,8 @@ const PROBE: &str = "\0odeon-probe";
 /// Why a command must wait for a release that knows a field.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "this host does not know {name} in the state and cannot keep it, because {cause}; deploy a release that has \
-     it, or to drop it, raise `VERSION`"
+    "this host does not know {name} in the state, and {cause}; deploy a release that has it, \
+     or to drop it, raise `VERSION`"
 )]
 pub(super) struct Moved {
     name: String,
@@ -34,13 +34,15 @@ pub(super) struct Moved {
 }
 
 /// What enters and leaves the actor with a command.
+#[derive(Default)]
 pub(super) struct Exchange<'a> {
     pub(super) command: &'a [u8],
     pub(super) reply: Option<Vec<u8>>,
     /// Whether it makes a record, a timer, a call, or a reply that another actor may get. Nothing shows from which
     /// parts of the state these were computed.
     pub(super) has_effects: bool,
-    pub(super) is_strict: bool,
+    /// Why any unknown field makes it wait, whatever it does with the state.
+    pub(super) needs_all_fields: Option<&'static str>,
 }
 
 /// How well a value can be distinguished from the others in its collection, without its unknown fields.
@@ -330,13 +332,13 @@ pub(super) fn check(
             Some(_) if is_root => is_root_replaced,
             Some(successor) => canonical(successor) != canonical(carrier.known),
         };
-        let cause = match carrier.identity {
-            _ if exchange.is_strict && states[1] != states[2] => "its type has `STRICT_STATE`",
+        let cause = match (exchange.needs_all_fields, carrier.identity) {
+            (Some(cause), _) => cause,
             _ if comparisons > MAX_COMPARISONS => "the command changes too many values",
-            Identity::Lost if !new.is_nil() && states[1] != states[2] => {
+            (_, Identity::Lost) if !new.is_nil() && states[1] != states[2] => {
                 "it is part of a key of a map or a set"
             }
-            Identity::Ambiguous if !new.is_nil() && successor.is_none() => {
+            (_, Identity::Ambiguous) if !new.is_nil() && successor.is_none() => {
                 "it is not clear which element is removed"
             }
             _ if difference.has_moved(carrier.known, successor) => {

@@ -506,6 +506,7 @@ fn apply<A: DurableActor>(
             |fault| format!("this host cannot read the state of actor {}: {fault}", key_text(key));
         if has_row { Failure::Waits(brief(&waits(fault))) } else { Failure::Fault(fault) }
     })?;
+    let needs_all_fields = state.admit(json).map_err(unsaved)?;
     let (first_output, _) = task.open.mark_outputs();
     let mut effects = Effects::new(A::Key::decode(key).map_err(failed)?, command, actors, task);
     let mut reply = match state.actor.handle(decoded, &mut effects) {
@@ -520,7 +521,7 @@ fn apply<A: DurableActor>(
         let exchange = Exchange {
             command: json,
             reply: to.caller.as_ref().and_then(|_| serde_json::to_vec(&reply).ok()),
-            is_strict: A::STRICT_STATE,
+            needs_all_fields,
             has_effects: is_asked_by_actor
                 || task.open.mark_outputs().0 > first_output
                 || changes.timers.iter().any(|(_, timer)| timer.is_some())

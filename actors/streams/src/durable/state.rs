@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
+use super::json_fields::drops_default;
 use super::moved_values::{self, Exchange};
 use super::outline::{Encoding, Outline};
 use super::unknown_defaults::{UnknownDefaults, from_state};
@@ -132,6 +133,20 @@ impl<A: DurableActor> Loaded<A> {
 
     pub(super) fn is_partly_read(&self) -> bool {
         self.partly_read().is_some()
+    }
+
+    /// Fails if a command must not reach the handler, whose reply or rejection could be wrong without the state's
+    /// unknown fields. Returns [`Exchange::needs_all_fields`], because a change can reveal further ones.
+    pub(super) fn admit(&self, command: &[u8]) -> Result<Option<&'static str>, BoxError> {
+        let needs_all_fields = if A::STRICT_STATE {
+            Some("its type has `STRICT_STATE`")
+        } else if self.is_partly_read() && drops_default::<A::Command>(command) {
+            Some("an unknown field of the command may reset it")
+        } else {
+            return Ok(None);
+        };
+        self.check_moves(false, &Exchange { needs_all_fields, ..Exchange::default() })?;
+        Ok(needs_all_fields)
     }
 
     /// Fails if the command may have separated a value from its unknown fields.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::releases::{Holder, Line, Partition, asks, line, wide};
+use super::releases::{Holder, Line, Partition, asks, line, tells, wide};
 use super::*;
 use crate::Stored;
 use crate::durable::defaults::to_json;
@@ -262,7 +262,7 @@ fn a_write_decodes_its_value_once_when_the_defaults_are_known() {
 }
 
 #[test]
-fn a_strict_state_waits_at_any_change_beside_a_field_that_is_set() {
+fn a_strict_state_neither_changes_nor_replies_nor_rejects_beside_a_field_that_is_set() {
     #[derive(Clone, Default, Serialize, Deserialize)]
     struct Strict {
         id: u8,
@@ -276,17 +276,65 @@ fn a_strict_state_waits_at_any_change_beside_a_field_that_is_set() {
         const STRICT_STATE: bool = true;
 
         fn handle(&mut self, more: u8, _: &mut Effects<'_, Self>) -> Result<u8, BoxError> {
-            self.n += more;
+            self.n = self.n.checked_add(more).ok_or("full")?;
             Ok(self.n)
         }
     }
-    for (x, n) in [(5, 2), (6, 1)] {
+    for x in [5, 6] {
         let mut partition = Partition::default();
         partition.swap::<NewLine>(wide(x, 1));
-        let replies = partition.run::<Strict>([asks("a", json!(1)), asks("a", json!(0))]);
-        assert_eq!(replies[1], json!({"ok": n}));
+        let replies = partition.run::<Strict>([1, 0, 255].map(|more| asks("a", json!(more))));
+        if x == 5 {
+            assert_eq!(json!(replies), json!([{"ok": 2}, {"ok": 2}, {"rejected": "full"}]));
+        } else {
+            assert_eq!(json!(replies).to_string().matches("STRICT_STATE").count(), 3);
+        }
         assert_eq!(partition.swap::<NewLine>(Value::Null)["x"], json!(x));
     }
+}
+
+/// Checks that `Old` holds a command of `New` only while it would reset a field, and that `New` then handles it.
+fn check_reset<New: Stored + Default, Old: Stored + Default>(set: Value, unset: Value) {
+    let unset: New = serde_json::from_value(unset).unwrap();
+    for (stored, waiting) in [(set, 1), (json!(unset), 0)] {
+        let mut partition = Partition::default();
+        partition.swap::<New>(stored);
+        let value = Some(to_json(&unset).unwrap().into());
+        partition.run::<Holder<Old>>([RawRecord { value, ..tells("a", Value::Null) }]);
+        assert_eq!(partition.problems.len(), waiting, "{}", json!(unset));
+        assert_eq!(partition.swap::<New>(Value::Null), json!(unset));
+    }
+}
+
+#[test]
+fn a_command_that_may_reset_an_unknown_field_waits_for_a_newer_host() {
+    let shapes: [fn(Value) -> Value; 4] = [
+        |line| json!([{"List": [line]}]),
+        |line| json!([{"Map": {"a": line}}]),
+        |line| json!([{"Nested": {"line": line}}]),
+        |line| json!([{"Tagged": line}]),
+    ];
+    let unset = json!({"type": "Flat", "id": 1, "n": 1});
+    for (name, value) in [("x", json!(6)), ("x", Value::Null), ("note", json!("gift"))] {
+        let mut set = unset.clone();
+        set[name] = value;
+        for shape in shapes {
+            check_reset::<Vec<Shape<NewLine>>, Vec<Shape<Line>>>(
+                shape(set.clone()),
+                shape(unset.clone()),
+            );
+        }
+        check_reset::<NewLine, Line>(set, line(1, 2));
+    }
+}
+
+#[test]
+fn a_default_that_the_host_knows_does_not_make_a_command_wait() {
+    let mut partition = Partition::default();
+    partition.swap::<Value>(json!({"id": 1, "n": 1, "y": 1}));
+    let value = Some(to_json(&NewLine { id: 1, n: 2, note: None, x: five() }).unwrap().into());
+    partition.run::<Holder<NewLine>>([RawRecord { value, ..tells("a", Value::Null) }]);
+    assert_eq!((partition.problems.len(), partition.state_writes), (0, 2));
 }
 
 #[test]
