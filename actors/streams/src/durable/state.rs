@@ -170,8 +170,8 @@ impl<A: DurableActor> Loaded<A> {
     ) -> Result<Option<Vec<u8>>, BoxError> {
         let after = encode(&self.actor)?;
         // A change from `None` to `Some(None)` does not show in the encoding.
-        if false_nulls(&self.actor)? == self.false_nulls
-            && (self.is_read_whole && after == self.before || self.is_unchanged(&after)?)
+        if (self.is_read_whole && after == self.before || self.is_unchanged(&after)?)
+            && false_nulls(&self.actor)? == self.false_nulls
         {
             return Ok(None);
         }
