@@ -1,5 +1,6 @@
 //! A durable actor that charges an order, and answers its caller with the receipt.
 //!
+//! It places one order. With the argument `host`, it hosts the actors until SIGINT or SIGTERM.
 //! It needs a broker on `localhost:9092`. Its test needs none.
 
 use odeon_streams::{BoxError, Call, CallError, Client, Durable, DurableActor, Effects};
@@ -47,7 +48,11 @@ fn orders() -> Durable<Customer> {
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let client = Client::connect("localhost:9092").await?;
+    if std::env::args().any(|argument| argument == "host") {
+        return Ok(orders().run(&client).await?);
+    }
     let host = orders().start(&client).await?;
     let caller = orders().connect(&client).await?;
     println!("{}", caller.ask_with_id("order-1", "ann", Step::Place(100)).await??);

@@ -128,7 +128,7 @@ pub trait DurableActor: Stored + Default {
 
 /// The name and the settings of all actors of one [`DurableActor`] type.
 #[derive(Clone)]
-#[must_use = "call `start` to run the actors, or `connect` to call them"]
+#[must_use = "call `run` or `start` to host the actors, or `connect` to call them"]
 pub struct Durable<A> {
     name: String,
     partitions: u32,
@@ -246,6 +246,15 @@ impl<A: DurableActor> Durable<A> {
         };
         actors.add_to(&plan);
         Ok(Topology { services: self.services.clone().into(), ..plan.build()? })
+    }
+
+    /// Hosts a share of the actors until the process gets SIGINT or SIGTERM, and then hands them over to the other
+    /// hosts. [`start`](Self::start) leaves the signals to the caller.
+    ///
+    /// # Errors
+    /// As `start` and [`Application::stop`].
+    pub async fn run(&self, client: &Client) -> Result<(), Error> {
+        self.start(client).await?.stop_at_signal().await
     }
 
     /// Creates the missing topics, and runs a share of the actors in this process until the result is stopped or

@@ -12,7 +12,7 @@ use super::{Failure, output};
 
 const MAX_NAME_BYTES: usize = 64;
 /// Cargo has directories of these names beside a project's program. The rest are its dependencies.
-const RESERVED_NAMES: [&str; 9] = [
+const RESERVED_NAMES: [&str; 10] = [
     "build",
     "deps",
     "examples",
@@ -22,6 +22,7 @@ const RESERVED_NAMES: [&str; 9] = [
     "schemars",
     "serde",
     "tokio",
+    "tracing-subscriber",
 ];
 const TOKIO: &str = r#"tokio = { version = "1", features = ["macros", "rt-multi-thread"] }"#;
 
@@ -71,7 +72,7 @@ const ACTOR: Template = Template {
     main: include_str!("new/actor.rs.in"),
     library: "odeon-streams",
     directory: "actors/streams",
-    dependencies: "",
+    dependencies: "tracing-subscriber = \"0.3\"\n",
 };
 
 fn parse_name(name: &str) -> Result<String, String> {

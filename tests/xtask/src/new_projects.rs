@@ -48,6 +48,12 @@ impl Trial {
             Process::start(&mut self.command(&self.odeon, &start), &self.home.join("node.log"))?;
         node.ready()?;
 
+        let log = self.home.join("host.log");
+        let mut host = Process::start_logged(&mut self.command(&actor, "host"), &log)?;
+        host.wait_for_log("received an assignment")?;
+        if !host.stop("TERM", TIMEOUT)?.success() {
+            return Err("the actor's host did not stop cleanly at SIGTERM".into());
+        }
         let mut actor =
             Process::start(&mut self.command(&actor, ""), &self.home.join("actor.log"))?;
         actor.text_after("paid 100", TIMEOUT)?;

@@ -20,20 +20,7 @@ impl Topology {
     /// # Errors
     /// As [`Topology::start`] and [`Application::stop`].
     pub async fn run(&self, client: &Client, config: Config) -> Result<(), Error> {
-        use tokio::signal::unix::{SignalKind, signal};
-        let application = self.start(client, config).await?;
-        let listen = |kind| {
-            signal(kind)
-                .map_err(|error| Error::Runtime(format!("failed to handle signals: {error}")))
-        };
-        let (mut interrupt, mut terminate) =
-            (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
-        tokio::select! {
-            biased;
-            outcome = application.ended() => outcome,
-            _ = interrupt.recv() => application.stop().await,
-            _ = terminate.recv() => application.stop().await,
-        }
+        self.start(client, config).await?.stop_at_signal().await
     }
 
     /// Checks the topics, creates the internal ones, and starts an instance in the background.
@@ -99,6 +86,23 @@ pub struct Application {
 impl Application {
     pub(super) fn instance(&self) -> Arc<Instance> {
         Arc::clone(&self.shared.instance.borrow())
+    }
+
+    /// Waits until the instance has ended, and stops it at SIGINT or SIGTERM.
+    pub(crate) async fn stop_at_signal(&self) -> Result<(), Error> {
+        use tokio::signal::unix::{SignalKind, signal};
+        let listen = |kind| {
+            signal(kind)
+                .map_err(|error| Error::Runtime(format!("failed to handle signals: {error}")))
+        };
+        let (mut interrupt, mut terminate) =
+            (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        tokio::select! {
+            biased;
+            outcome = self.ended() => outcome,
+            _ = interrupt.recv() => self.stop().await,
+            _ = terminate.recv() => self.stop().await,
+        }
     }
 
     /// Returns what the instance and its tasks are doing.
