@@ -15,6 +15,7 @@ use crate::error::check;
 use crate::retry::to_the_end;
 use crate::{ClientError, Cluster};
 
+mod actors;
 mod balancer;
 mod full_disks;
 mod mirror;
@@ -85,7 +86,8 @@ pub enum ProblemKind {
     /// Leaders cannot start until they have compared their logs with tiered storage, which they cannot reach.
     AwaitingStore,
     /// An actor that a service has added to its embedded node keeps failing to start, does not finish starting, or is
-    /// no longer restarted.
+    /// no longer restarted. Or a torn state has stopped tasks of Streams or of durable actors, or the hosts of durable
+    /// actors have left a command unhandled for a minute.
     ActorFailing,
     /// An operation that a node retries without end, such as writing dead letters, has failed for 30 seconds.
     Stalled,
@@ -229,7 +231,7 @@ impl ClusterHealth {
 }
 
 impl Admin {
-    /// Checks the brokers, their log directories, tiered storage, the actors in embedded nodes, mirrors, the metadata
+    /// Checks the brokers, their log directories, tiered storage, embedded and durable actors, mirrors, the metadata
     /// quorum and all partitions. A broker or a quorum that does not respond within `limit` counts as a problem.
     ///
     /// # Errors
@@ -261,6 +263,7 @@ impl Admin {
             store_problems.extend(full_disks::unwritable(&topics, &full));
         }
         let mirror_problems = Box::pin(self.mirror_problems(&cluster, limit, &mut skipped)).await;
+        let (actor_problems, mut hints) = Box::pin(self.actor_problems(&cluster, limit)).await;
 
         // These requests come last, because they block the connection while there is no controller.
         let what = || "the metadata quorum".to_owned();
@@ -304,7 +307,6 @@ impl Admin {
             store_problems,
         };
         let mut problems = observations.problems();
-        let mut hints = Vec::new();
         if let Some(report) = &report {
             problems.extend(balancer::problems(&report.status));
             match observations.rack_spread(report) {
@@ -316,7 +318,7 @@ impl Admin {
             hints.extend(observations.unreplicated_internal_topics(report));
             hints.extend(observations.hints(report));
         }
-        problems.extend(mirror_problems);
+        problems.extend(mirror_problems.into_iter().chain(actor_problems));
         Ok(ClusterHealth {
             problems,
             hints,

@@ -1,6 +1,7 @@
 //! `odeon actor` and `odeon topic redrive`.
 
 use std::collections::BTreeMap;
+use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use odeon_client::{Client, Record};
@@ -12,6 +13,9 @@ use serde_json::json;
 use super::{Shell, until};
 
 static IS_BROKEN: AtomicBool = AtomicBool::new(true);
+static UNBLOCK: Barrier = Barrier::new(2);
+
+const HEALTH: &str = "cluster health --ignore disk_almost_full";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Till {
@@ -22,6 +26,7 @@ struct Till {
 enum Command {
     Open,
     Add(u32),
+    Block,
 }
 
 const COUNT: Call<Till, u8, ()> = Call::new("count", |_, _| Command::Add(1000)).backoff(DAY, DAY);
@@ -41,6 +46,7 @@ impl DurableActor for Till {
                 effects.set_timer("close", DAY, Command::Add(0));
                 effects.call(&COUNT, 5);
             }
+            Command::Block => _ = UNBLOCK.wait(),
             Command::Add(count) => {
                 assert!(!IS_BROKEN.load(Ordering::Relaxed), "broken");
                 *self.coins.entry(2).or_default() += count;
@@ -132,6 +138,31 @@ async fn an_operator_sees_an_actor_skips_a_held_command_and_sends_each_dead_lett
     assert!(shell.fails(&cancel, 1).contains("no pending call"));
     host.stop().await.unwrap();
     Box::pin(accept_a_torn_state(&shell, &client, &tills)).await;
+    Box::pin(report_a_command_that_waits(&shell, &client, &tills)).await;
+}
+
+/// What a health check prints if it finds the cluster degraded.
+fn degraded(shell: &Shell) -> Option<String> {
+    let output = shell.run(HEALTH, "");
+    (output.status.code() == Some(3)).then(|| String::from_utf8(output.stdout).unwrap())
+}
+
+async fn report_a_command_that_waits(shell: &Shell, client: &Client, tills: &Durable<Till>) {
+    shell.ok("topic alter tills-commands --set message.timestamp.type=CreateTime", "");
+    let old = Record::to("tills-commands").key(7_u64.to_be_bytes().to_vec()).timestamp_ms(1);
+    client.producer(Default::default()).unwrap().send(old.json(&Command::Block)).await.unwrap();
+    assert!(shell.ok(HEALTH, "").contains("no host is running"));
+    let host = tills.start(client).await.unwrap();
+    until("health names the actors", || {
+        degraded(shell).is_some_and(|text| text.contains("tills have waited"))
+    });
+    UNBLOCK.wait();
+    let caller = tills.connect(client).await.unwrap();
+    caller.ask(7_u64, Command::Add(0)).await.unwrap();
+    until("the problem has ended", || degraded(shell).is_none());
+    host.stop().await.unwrap();
+    caller.tell(7_u64, Command::Add(0)).await.unwrap();
+    assert!(!shell.ok(HEALTH, "").contains("tills"), "a recent command is not overdue");
 }
 
 async fn accept_a_torn_state(shell: &Shell, client: &Client, tills: &Durable<Till>) {
@@ -151,9 +182,11 @@ async fn accept_a_torn_state(shell: &Shell, client: &Client, tills: &Durable<Til
         assert!(shell.ok(list, "").contains("`odeon actor accept tills`"));
     }
     assert_eq!(shell.json("actor list --json")[0]["torn_tasks"], 1);
+    assert!(degraded(shell).unwrap().contains("`odeon actor accept tills`"));
     assert!(shell.ok("actor accept tills --execute", "").contains("accepted the state of 1 task"));
     assert_eq!(shell.json("actor list tills --json")["torn_tasks"], 0);
     caller.ask(7_u64, Command::Add(1)).await.unwrap();
     assert_eq!(shell.json("actor show tills 7 --key-type u64 --json")["state"]["coins"]["2"], 6);
+    assert!(!shell.ok(HEALTH, "").contains("tills"));
     host.stop().await.unwrap();
 }

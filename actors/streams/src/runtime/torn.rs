@@ -1,7 +1,7 @@
 //! The compacted topic `APPLICATION-torn`, in which tasks report a torn state and an operator accepts it. The first
 //! report creates it. Not a supported API.
 //!
-//! The key of a record is a task's id, and its value is a [`Report`] as JSON.
+//! The key of a record is a task's id, and its value is a [`Report`] as JSON. `Admin::health` reads `is_accepted`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
