@@ -64,11 +64,12 @@ const PARTLY_PUBLIC: [(&str, &[&str]); 7] = [
 ];
 
 /// The re-exports that have `#[doc(hidden)]`. Rustdoc ignores that attribute on another crate's `use`.
-const HIDDEN: [&str; 14] = [
+const HIDDEN: [&str; 15] = [
     "odeon::cli::run_embedded",
     "odeon_client::SubscriptionScope",
     "odeon_client::TokenEndpoint",
     "odeon_connect::Bookmark",
+    "odeon_connect::DatabaseCause",
     "odeon_connect::LogState",
     "odeon_connect::Obstacle",
     "odeon_connect::OffsetKeys",
