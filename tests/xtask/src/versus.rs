@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 
 use clap::{Args, Subcommand};
 
-use crate::compat::broker::{fresh, kafka_jars};
+use crate::compat::broker::{fresh, kafka_jars_of};
 use crate::compat::{self, given_odeon};
 use crate::nodes::Make;
 use crate::sh::{self, Result};
@@ -202,7 +202,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     // The namespace has no network, so everything is fetched and built first.
     let has_peak = !peak_rows.is_empty() || arguments.clients;
     let has_kafka = !arguments.no_kafka || has_peak;
-    let jars = has_kafka.then(|| kafka_jars(&sh::target().join("compat"))).transpose()?;
+    let jars = has_kafka.then(kafka_jars).transpose()?;
     let program = (!service_rows.is_empty()).then(|| service::program("service")).transpose()?;
     has_peak.then(load::program).transpose()?;
     if namespace::rerun_with_reno(("ODEON_BINARY", &odeon))? {
@@ -261,6 +261,11 @@ fn binary(arguments: &Arguments) -> Result<PathBuf> {
         None if arguments.guided => dist::build(),
         None => compat::odeon("release"),
     }
+}
+
+/// Fetches the release of Kafka that the benchmarks compare with.
+fn kafka_jars() -> Result<PathBuf> {
+    kafka_jars_of(&sh::target().join("versus"), "tests/bench/kafka-pom.xml")
 }
 
 /// The absolute path of a binary, since nodes start in directories of their own.
@@ -360,7 +365,7 @@ fn write_chart(bench: &Bench, name: &str, figures: &serde_json::Value) -> Result
 /// Builds the load program, fetches Kafka and reserves warm memory.
 fn prepare(odeon: PathBuf, pairs: usize, seconds: f64, minutes: f64) -> Result<Bench> {
     let home = sh::target().join("versus");
-    let jars = kafka_jars(&sh::target().join("compat"))?;
+    let jars = kafka_jars()?;
     Ok(Bench {
         load: load::program()?,
         odeon,

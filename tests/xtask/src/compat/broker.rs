@@ -173,12 +173,17 @@ pub(crate) fn voters(ports: &[Ports]) -> String {
 
 /// Fetches Kafka's broker and tools through Maven, unless they are there.
 pub(crate) fn kafka_jars(home: &Path) -> Result<PathBuf> {
+    kafka_jars_of(home, "tests/compat/lib/kafka-pom.xml")
+}
+
+/// The same for the jars of another Maven project, which needs its own `home`.
+pub(crate) fn kafka_jars_of(home: &Path, pom: &str) -> Result<PathBuf> {
     let libs = home.join("kafka/libs");
     let done = libs.join(".done");
     if !done.exists() {
         let mut maven = Command::new("mvn");
         maven.args(["-q", "-B", "dependency:copy-dependencies", "-f"]);
-        maven.arg(sh::root().join("tests/compat/lib/kafka-pom.xml"));
+        maven.arg(sh::root().join(pom));
         maven.arg(format!("-DoutputDirectory={}", libs.display()));
         sh::run(&mut maven)?;
         File::create(done)?;

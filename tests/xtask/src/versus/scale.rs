@@ -14,8 +14,8 @@ use odeon_launcher::Process;
 use super::gate::verdict;
 use super::service::{self, System};
 use super::stats::{cpu_s, resident_mb, short};
-use super::{existing, namespace};
-use crate::compat::broker::{fresh, kafka_jars};
+use super::{existing, kafka_jars, namespace};
+use crate::compat::broker::fresh;
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
@@ -69,8 +69,7 @@ struct Steps<'a> {
 
 pub(super) fn run(arguments: &Arguments, odeon: &Path) -> Result<()> {
     let baseline = arguments.baseline.as_deref().map(existing).transpose()?;
-    let jars =
-        (!arguments.no_kafka).then(|| kafka_jars(&sh::target().join("compat"))).transpose()?;
+    let jars = (!arguments.no_kafka).then(kafka_jars).transpose()?;
     let program = service::program("service/scale")?;
     if namespace::rerun_with_reno(("ODEON_BINARY", odeon))? {
         return Ok(());

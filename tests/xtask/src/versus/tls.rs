@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use super::PAGE_CACHE;
 use super::stats::{Spread, cpu_s};
-use crate::compat::broker::{fresh, kafka_jars};
+use super::{PAGE_CACHE, kafka_jars};
+use crate::compat::broker::fresh;
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
@@ -36,7 +36,7 @@ pub(super) fn run(odeon: &Path, baseline: Option<&Path>, pairs: usize) -> Result
     fs::write(&records, ("x".repeat(RECORD_BYTES) + "\n").repeat(RECORDS))?;
     let bench = Bench { odeon, records, pairs };
     let own = Make::Odeon(fs::canonicalize(odeon)?);
-    let kafka = Make::Kafka(kafka_jars(&sh::target().join("compat"))?);
+    let kafka = Make::Kafka(kafka_jars()?);
     let both = [
         (&own, Nodes::start_with_tls(&home, &own, 1, odeon)?),
         (&kafka, Nodes::start_with_tls(&home, &kafka, 1, odeon)?),

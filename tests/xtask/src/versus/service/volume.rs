@@ -9,12 +9,12 @@ use std::process::Command;
 use clap::ValueEnum;
 
 use super::{Service, System, await_compilers, program};
-use crate::compat::broker::{fresh, kafka_jars};
+use crate::compat::broker::fresh;
 use crate::nodes::Make;
 use crate::power_loss::require_root;
 use crate::sh::{self, Result};
 use crate::versus::stats::{Spread, short};
-use crate::versus::{existing, namespace, positive_seconds};
+use crate::versus::{existing, kafka_jars, namespace, positive_seconds};
 
 mod cluster;
 mod scenario;
@@ -108,7 +108,7 @@ pub(crate) fn run(arguments: &Arguments, binary: impl FnOnce() -> Result<PathBuf
     let mut makes = Vec::new();
     for system in &arguments.brokers {
         let make = match system {
-            System::Kafka => Make::Kafka(kafka_jars(&sh::target().join("compat"))?),
+            System::Kafka => Make::Kafka(kafka_jars()?),
             _ => Make::Odeon(odeon.clone()),
         };
         makes.push((*system, make));
