@@ -72,6 +72,9 @@ func newFranz(o options, r *recorder) (client, error) {
 			fetches.EachRecord(func(record *kgo.Record) {
 				r.consumed(record.Partition, decodeDue(record.Headers[0].Value))
 			})
+			if r.paysForPolls() {
+				time.Sleep(o.pollCost)
+			}
 		}
 	}()
 	return f, nil

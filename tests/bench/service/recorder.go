@@ -71,6 +71,12 @@ func (r *recorder) isMeasured(at time.Duration) bool {
 	return at >= time.Duration(r.start.Load()) && !r.isOver(at)
 }
 
+// paysForPolls is true from the warm-up until five polls after the interval. A consumer that has fallen further behind
+// then reads the rest at no cost, so that it does not lengthen the run.
+func (r *recorder) paysForPolls() bool {
+	return r.start.Load() != math.MaxInt64 && !r.isOver(r.now()-5*r.pollCost)
+}
+
 // fail ends the program: figures from a run that lost records would mean nothing.
 func fail(what string, err error) {
 	fmt.Fprintf(os.Stderr, "service load: %s: %v\n", what, err)

@@ -55,7 +55,7 @@ pub(crate) struct Arguments {
     benchmark: Option<Benchmark>,
     /// Only the rows whose names contain this; the service load's begin with "service"
     row: Option<String>,
-    /// Only these service loads, in this order, such as 1/6/1000,3/48/full,3/30/encoded
+    /// Only these service loads, in this order, such as "1/6/1000,3/30/encoded,1/48/full/plain/poll=200,cached reader"
     #[arg(long = "rows", value_name = "NODES/PARTITIONS/RATE", value_delimiter = ',')]
     #[arg(conflicts_with_all = ["row", "peak", "clients", "ops", "curves", "idle", "soak"])]
     loads: Vec<service::Row>,
@@ -77,6 +77,9 @@ pub(crate) struct Arguments {
     /// The limit of Kafka's warm-up for each row of the service load; it ends earlier when the JIT compiler is idle
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     warm_up: u16,
+    /// Warm up each Kafka cluster only for its first row of the service load
+    #[arg(long)]
+    warm_up_once: bool,
     /// Instead, compare odeon-client, librdkafka and the Java client on one Odeon node
     #[arg(long, conflicts_with_all = ["ops", "curves", "idle", "soak", "list"])]
     clients: bool,
@@ -204,6 +207,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let has_kafka = !arguments.no_kafka || has_peak;
     let jars = has_kafka.then(kafka_jars).transpose()?;
     let program = (!service_rows.is_empty()).then(|| service::program("service")).transpose()?;
+    service_rows.iter().try_for_each(service::Row::install)?;
     has_peak.then(load::program).transpose()?;
     if namespace::rerun_with_reno(("ODEON_BINARY", &odeon))? {
         return Ok(());
@@ -245,6 +249,7 @@ fn measure_service(
         has_page_cache: !arguments.no_page_cache,
         has_tls: arguments.tls,
         warm_up_seconds: arguments.warm_up.into(),
+        warms_up_once: arguments.warm_up_once,
         home: &home,
         rounds: arguments.pairs.map_or(service::ROUNDS, usize::from),
         seconds: arguments.seconds.unwrap_or(service::SECONDS),

@@ -12,6 +12,7 @@ use super::stats::cpu_s;
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
+mod drain;
 mod neighbour;
 mod report;
 mod rows;
@@ -46,6 +47,8 @@ pub(super) struct Service<'a> {
     pub(super) has_tls: bool,
     /// The longest time that Kafka runs under a row's load before the row is measured.
     pub(super) warm_up_seconds: f64,
+    /// Whether Kafka is warmed up only for a cluster's first row.
+    pub(super) warms_up_once: bool,
     /// Where the data goes.
     pub(super) home: &'a Path,
     pub(super) rounds: usize,
@@ -76,8 +79,10 @@ impl Service<'_> {
             let mut clusters = Vec::new();
             for row in same_size {
                 progress.say(row.name());
+                let is_new = clusters.iter().all(|(owner, _)| *owner != System::Kafka);
+                let warms_up = is_new || !self.warms_up_once;
                 let started = self.start_missing(row, &mut clusters);
-                match started.and_then(|()| self.measure_row(row, &clusters)) {
+                match started.and_then(|()| self.measure_row(row, &clusters, warms_up)) {
                     Ok(measured) => {
                         eprint!("{}", report::text(std::slice::from_ref(&measured)));
                         all.push(measured);
@@ -115,8 +120,10 @@ impl Service<'_> {
         if row.kills {
             // Kafka's failover waits for a session timeout; `cargo xtask failover --kafka` measures it.
             systems.retain(|system| *system != System::Kafka);
-        } else if self.has_page_cache && (row.nodes > 1 || row.rate == 0) {
+        } else if self.has_page_cache && row.drain.is_none() && (row.nodes > 1 || row.rate == 0) {
             systems.push(System::PageCache);
+            systems
+                .extend(systems.contains(&System::Baseline).then_some(System::BaselinePageCache));
         }
         systems
     }
@@ -139,14 +146,22 @@ impl Service<'_> {
         Ok(())
     }
 
-    fn measure_row(&self, row: &Row, clusters: &[(System, Nodes)]) -> Result<Measured> {
+    fn measure_row(
+        &self,
+        row: &Row,
+        clusters: &[(System, Nodes)],
+        warms_up: bool,
+    ) -> Result<Measured> {
         let mut loads = Vec::new();
         for system in self.systems(row) {
             let cluster = clusters.iter().find(|(owner, _)| *owner == system.cluster());
             let (_, cluster) = cluster.ok_or("a cluster was not started")?;
             let topic = format!("service-{system:?}").to_lowercase();
             let load = self.create(&topic, row, system, cluster)?;
-            if system == System::Kafka {
+            if let Some(drain) = row.drain {
+                load.fill(drain.backlog_mb)?;
+            }
+            if system == System::Kafka && warms_up {
                 self.warm_up(&load)?;
             }
             loads.push((system, load, Vec::new()));
@@ -195,7 +210,7 @@ impl Service<'_> {
     /// Measures once. A run at full speed writes gigabytes, so the topic is then created again.
     fn run_alone(&self, system: System, load: &Load<'_>, seconds: f64) -> Result<Sample> {
         let sample = load.run(seconds)?;
-        if load.row.rate == 0 {
+        if load.row.rate == 0 && load.row.drain.is_none() {
             self.delete(load)?;
             self.create(&load.topic, &load.row, system, load.cluster)?;
         }
@@ -245,7 +260,7 @@ impl Service<'_> {
         let (partitions, replicas) = (row.partitions.to_string(), row.nodes.to_string());
         let mut create = self.topic_command("create", topic, cluster);
         create.args(["--partitions", &partitions, "--replication-factor", &replicas]);
-        if system == System::PageCache {
+        if matches!(system, System::PageCache | System::BaselinePageCache) {
             create.args(["--config", PAGE_CACHE]);
         }
         sh::run(create.args(configs.iter().map(|config| format!("--config={config}"))))?;

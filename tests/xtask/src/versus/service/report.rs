@@ -1,7 +1,7 @@
 //! The tables of the service load, and whether its goals are met.
 
 use super::Row;
-use super::rows::Goal;
+use super::rows::{Goal, Neighbour};
 use super::run::Sample;
 use crate::versus::gate::verdict;
 use crate::versus::stats::Spread;
@@ -16,6 +16,8 @@ pub(crate) enum System {
     Kafka,
     /// A topic of Odeon with Kafka's durability.
     PageCache,
+    #[value(skip)]
+    BaselinePageCache,
 }
 
 impl System {
@@ -25,6 +27,7 @@ impl System {
             Self::Baseline => "baseline",
             Self::Kafka => "Kafka",
             Self::PageCache => "Odeon, page-cache",
+            Self::BaselinePageCache => "baseline, page-cache",
         }
     }
 
@@ -32,6 +35,7 @@ impl System {
     pub(super) fn cluster(self) -> Self {
         match self {
             Self::PageCache => Self::Odeon,
+            Self::BaselinePageCache => Self::Baseline,
             other => other,
         }
     }
@@ -47,6 +51,8 @@ pub(super) struct Measured {
 type Metric = fn(&Sample) -> f64;
 
 const RATE: Metric = |sample| sample.figures.records as f64 / sample.figures.seconds;
+const DRAIN: Metric = |sample| sample.figures.drain_mb_s;
+const P50: Metric = |sample| sample.figures.end_to_end_p50_ms;
 const P99: Metric = |sample| sample.figures.end_to_end_p99_ms;
 const CPU: Metric = |sample| sample.broker_cores * 1e6 / RATE(sample);
 const THREAD_SHARE: Metric = |sample| 100.0 * sample.watched_cores / sample.broker_cores;
@@ -54,7 +60,8 @@ const PAUSE: Metric = |sample| sample.figures.ack_max_ms;
 
 const COLUMNS: &[(&str, Metric)] = &[
     ("Records/s", RATE),
-    ("End-to-end p50, ms", |sample| sample.figures.end_to_end_p50_ms),
+    ("MB/s", |sample| sample.figures.mb_s),
+    ("End-to-end p50, ms", P50),
     ("End-to-end p99, ms", P99),
     ("Ack p99, ms", |sample| sample.figures.ack_p99_ms),
     ("Broker CPU, µs/record", CPU),
@@ -64,6 +71,13 @@ const COLUMNS: &[(&str, Metric)] = &[
     ("Idle brokers, cores", |sample| sample.idle_cores),
     ("Other load, cores", |sample| sample.other_cores),
 ];
+const DRAIN_COLUMNS: &[(&str, Metric)] = &[
+    ("Drain, MB/s", DRAIN),
+    ("Broker CPU, s/GB", |sample| sample.broker_cores * 1e3 / DRAIN(sample)),
+    ("Memory, MB", |sample| sample.peak_mb),
+];
+const READER_COLUMNS: &[(&str, Metric)] =
+    &[("End-to-end p50, ms", P50), ("End-to-end p99, ms", P99), ("Drain, MB/s", DRAIN)];
 const FAILOVER_COLUMNS: &[(&str, Metric)] = &[("Longest wait for an ack, ms", PAUSE)];
 
 impl Measured {
@@ -78,7 +92,12 @@ impl Measured {
     }
 
     fn columns(&self) -> &'static [(&'static str, Metric)] {
-        if self.row.kills { FAILOVER_COLUMNS } else { COLUMNS }
+        match self.row {
+            Row { kills: true, .. } => FAILOVER_COLUMNS,
+            Row { drain: Some(_), .. } => DRAIN_COLUMNS,
+            Row { neighbour: Some(Neighbour::CachedReader), .. } => READER_COLUMNS,
+            _ => COLUMNS,
+        }
     }
 }
 
@@ -99,7 +118,7 @@ pub(super) fn text(all: &[Measured]) -> String {
     tables(all) + &verdicts.collect::<String>()
 }
 
-/// One Markdown table for each cluster size, and one for the failover.
+/// One Markdown table for each run of rows with the same cluster size and columns.
 fn tables(all: &[Measured]) -> String {
     let table = |rows: &[Measured]| {
         let names: Vec<&str> = rows[0].columns().iter().map(|(name, _)| *name).collect();
@@ -110,7 +129,7 @@ fn tables(all: &[Measured]) -> String {
             names.join(" | ")
         )
     };
-    let kind = |measured: &Measured| (measured.row.nodes, measured.row.kills);
+    let kind = |measured: &Measured| (measured.row.nodes, measured.columns()[0].0);
     all.chunk_by(|a, b| kind(a) == kind(b)).map(table).collect()
 }
 

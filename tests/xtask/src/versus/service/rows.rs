@@ -2,6 +2,8 @@
 
 use std::str::FromStr;
 
+use super::drain::{Consumer, Drain};
+
 /// The client library that produces and consumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Client {
@@ -31,6 +33,8 @@ pub(super) enum Neighbour {
     Backfill,
     /// It is read from the beginning, and is not in the page cache.
     ColdReader,
+    /// It is read repeatedly from the page cache.
+    CachedReader,
     Deletion,
     /// It was written at full speed until just before, and the disk was not synced.
     EndedFlood,
@@ -62,6 +66,12 @@ pub(crate) struct Row {
     /// Whether a node is killed when the measurement starts. Such a row has no consumer.
     pub(super) kills: bool,
     pub(super) neighbour: Option<Neighbour>,
+    /// Whether the records are uncompressed.
+    pub(super) is_plain: bool,
+    /// How long the consumer waits after each poll.
+    pub(super) poll_ms: u32,
+    /// A consumer that runs instead of `client`.
+    pub(super) drain: Option<Drain>,
     pub(super) goals: &'static [Goal],
 }
 
@@ -80,12 +90,23 @@ impl Row {
         let kind = match self.neighbour {
             Some(Neighbour::Backfill) => "beside a backfill".to_owned(),
             Some(Neighbour::ColdReader) => "beside a cold reader".to_owned(),
+            Some(Neighbour::CachedReader) => "beside a cached reader".to_owned(),
             Some(Neighbour::Deletion) => "beside a deletion".to_owned(),
             Some(Neighbour::EndedFlood) => "after a flood".to_owned(),
             None if self.kills => format!("failover, {}", self.client.name()),
-            None => self.client.name().to_owned(),
+            None => self.drain.map_or(self.client.name(), |drain| drain.name).to_owned(),
         };
-        format!("{kind}, {} partitions, {rate}", self.partitions)
+        let plain = if self.is_plain { ", uncompressed" } else { "" };
+        let poll = match self.poll_ms {
+            0 => String::new(),
+            ms => format!(", {ms} ms a poll"),
+        };
+        format!("{kind}{plain}{poll}, {} partitions, {rate}", self.partitions)
+    }
+
+    /// Installs what the row needs besides the load program.
+    pub(crate) fn install(&self) -> crate::sh::Result<()> {
+        self.drain.as_ref().map_or(Ok(()), Drain::install)
     }
 
     /// The load that fills a [`Neighbour`]'s topic.
@@ -96,27 +117,40 @@ impl Row {
     }
 }
 
-/// Parses `NODES/PARTITIONS/RATE`. The rate `encoded` is full speed from that client, and any other is from franz-go.
-/// The row has goals if it is one of [`ROWS`].
+/// Parses a part of exactly one row's name, or `NODES/PARTITIONS/RATE[/plain][/poll=MS]`. The rate `encoded` is full
+/// speed from that client, and any other is from franz-go. The row has goals if it is one of [`ROWS`].
 impl FromStr for Row {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let positive = |part: &str| part.parse::<u32>().ok().filter(|number| *number > 0);
         let parse = || {
-            let [nodes, partitions, rate] = text.split('/').collect::<Vec<_>>()[..] else {
-                return None;
+            let [nodes, partitions, rate, ref options @ ..] =
+                text.split('/').collect::<Vec<_>>()[..]
+            else {
+                return <[Self; 1]>::try_from(named(text)).ok().map(|[only]| only);
             };
             let nodes = positive(nodes).filter(|nodes| *nodes <= 9)?;
             let (client, rate) = match rate {
                 "full" => (FranzGo, 0),
-                "encoded" => (Encoded, 0),
+                "encoded" if options.is_empty() => (Encoded, 0),
                 rate => (FranzGo, positive(rate)?),
             };
-            Some(row(nodes as usize, client, positive(partitions)?, rate, &[]))
+            let mut row = row(nodes as usize, client, positive(partitions)?, rate, &[]);
+            for option in options {
+                match *option {
+                    "plain" => row.is_plain = true,
+                    _ => {
+                        row.poll_ms =
+                            positive(option.strip_prefix("poll=")?).filter(|ms| *ms <= 10_000)?
+                    }
+                }
+            }
+            Some(row)
         };
         let parsed = parse()
-            .ok_or("expected 1 to 9 nodes, partitions and a rate, as in 1/6/1000 or 3/48/full")?;
+            .ok_or("expected a part of exactly one name of --list, or 1 to 9 nodes, partitions and a rate, as in 1/6/1000 \
+             or 3/48/full; /plain and /poll=MS, up to 10000, may follow any rate but encoded")?;
         Ok(named(&parsed.name()).pop().unwrap_or(parsed))
     }
 }
@@ -134,11 +168,34 @@ pub(super) const fn row(
     rate: u32,
     goals: &'static [Goal],
 ) -> Row {
-    Row { nodes, client, partitions, rate, kills: false, neighbour: None, goals }
+    Row {
+        nodes,
+        client,
+        partitions,
+        rate,
+        kills: false,
+        neighbour: None,
+        is_plain: false,
+        poll_ms: 0,
+        drain: None,
+        goals,
+    }
 }
 
 const fn beside(neighbour: Neighbour) -> Row {
     Row { neighbour: Some(neighbour), ..row(1, FranzGo, 6, 1_000, &[P99, Cpu(0.5)]) }
+}
+
+const fn java(name: &'static str, record_bytes: u32, max_poll_records: u32) -> Row {
+    let drain =
+        Drain { name, consumer: Consumer::Java(max_poll_records), record_bytes, backlog_mb: 500 };
+    Row { drain: Some(drain), poll_ms: 100, ..row(1, FranzGo, 18, 0, &[Rate]) }
+}
+
+const fn kcat(name: &'static str, settings: &'static [&'static str]) -> Row {
+    let drain =
+        Drain { name, consumer: Consumer::Kcat(settings), record_bytes: 100, backlog_mb: 200 };
+    Row { drain: Some(drain), ..row(1, FranzGo, 12, 0, &[Rate]) }
 }
 
 const fn failover(client: Client, partitions: u32, rate: u32) -> Row {
@@ -155,10 +212,20 @@ const ROWS: &[Row] = &[
     row(1, FranzGo, 500, 10_000, &[P99, Cpu(0.7)]),
     row(1, Librdkafka, 48, 10_000, &[P99, Cpu(0.7)]),
     row(1, Librdkafka, 500, 10_000, &[P99, Cpu(0.7)]),
+    Row { is_plain: true, poll_ms: 200, ..row(1, FranzGo, 48, 30_000, &[P99]) },
+    java("Java drains 20 KB records", 20_000, 500),
+    java("Java drains 1 KB records", 1_000, 20_000),
+    kcat("kcat drains 100 B records with its default queue", &[]),
+    kcat(
+        "kcat drains 100 B records with a large queue",
+        &["queued.min.messages=10000000", "queued.max.messages.kbytes=262144"],
+    ),
+    Row { is_plain: true, ..row(1, FranzGo, 48, 0, &[Rate, P99]) },
     row(1, FranzGo, 48, 0, &[Cpu(0.8), SystemThread]),
     row(1, Encoded, 48, 0, &[Rate, Cpu(0.8)]),
     beside(Neighbour::Backfill),
     beside(Neighbour::ColdReader),
+    Row { goals: &[P99], ..beside(Neighbour::CachedReader) },
     beside(Neighbour::Deletion),
     beside(Neighbour::EndedFlood),
     row(3, FranzGo, 24, 3_000, &[P99, Cpu(0.5)]),
@@ -180,7 +247,19 @@ mod tests {
         assert_eq!(goals("3/30/full"), Some(3));
         assert_eq!(goals("3/30/encoded"), Some(2));
         assert_eq!(goals("3/48/1000"), Some(0));
-        for invalid in ["3/48", "3/48/0", "0/48/full", "3/0/full", "3/48/full/1"] {
+        assert_eq!(goals("1/48/30000/plain/poll=200"), Some(1));
+        assert_eq!(goals("1/48/30000/poll=200"), Some(0));
+        assert_eq!(goals("Java drains 1 KB"), Some(1));
+        for invalid in [
+            "3/48",
+            "3/48/0",
+            "0/48/full",
+            "3/0/full",
+            "3/48/full/1",
+            "Java",
+            "1/6/encoded/plain",
+            "1/6/9/poll=10001",
+        ] {
             assert_eq!(goals(invalid), None, "{invalid}");
         }
     }

@@ -18,7 +18,7 @@ use crate::versus::stats::{cpu_s, forget_peak, machine_s, peak_mb, threads_cpu_s
 const DELETION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The threads whose share of the CPU time is reported: Java's JIT compilers, and Odeon's system thread.
-const WATCHED_THREADS: [&str; 2] = [COMPILER_THREADS, "odeon-system"];
+pub(super) const WATCHED_THREADS: [&str; 2] = [COMPILER_THREADS, "odeon-system"];
 const COMPILER_THREADS: &str = "CompilerThre";
 /// The longest wait for the compilers of idle brokers.
 const COMPILER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -100,8 +100,16 @@ impl Load<'_> {
             format!("-rate={}", self.row.rate),
             format!("-duration={seconds}s"),
             format!("-consume={}", !self.row.kills),
+            format!("-compress={}", !self.row.is_plain),
+            format!("-poll-cost={}ms", self.row.poll_ms),
         ]);
         command
+    }
+
+    /// Writes `mb` of uncompressed values: those of the row's drain, or else the service's events.
+    pub(super) fn fill(&self, mb: u32) -> Result<()> {
+        let bytes = self.row.drain.map_or(0, |drain| drain.record_bytes);
+        sh::run(self.command(0.0).args([format!("-fill-mb={mb}"), format!("-fill-bytes={bytes}")]))
     }
 
     /// Waits until the files of the deleted topic are gone.
@@ -120,6 +128,9 @@ impl Load<'_> {
 
     /// Measures for `seconds`.
     pub(super) fn run(&self, seconds: f64) -> Result<Sample> {
+        if let Some(drain) = self.row.drain {
+            return drain.run(self, seconds);
+        }
         self.run_with(self.command(seconds), &mut || Ok(()))
     }
 

@@ -27,7 +27,7 @@ const HAS_VOLUMES: &str = "XTASK_HAS_VOLUMES";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The rows to run, in this order [default: all]
+    /// The rows to run, in this order; repeating a name multiplies its runs [default: all]
     #[arg(value_enum, value_delimiter = ',')]
     rows: Vec<Scenario>,
     /// The brokers to compare
@@ -45,7 +45,7 @@ pub(crate) struct Arguments {
     /// How long each Kafka cluster runs at full speed before its first row
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     warm_up: u16,
-    /// What is written before a run of retention, deletion or backlog
+    /// What is written before a run of retention, deletion, a backlog or catch-up
     #[arg(long, default_value = "500")]
     preload_mb: NonZeroU32,
     /// How long the disk of slow-disk is slow before the measurement
@@ -93,7 +93,7 @@ impl Arguments {
     fn model(&self) -> String {
         let Self { fs, mb_s, iops, flush_us, latency_us, .. } = self;
         let seconds = self.seconds.max(self.warm_up.into()) + 5.0;
-        let most_mb = f64::from(*mb_s) * seconds + f64::from(self.preload_mb.get());
+        let most_mb = f64::from(*mb_s) * seconds + 2.0 * f64::from(self.preload_mb.get());
         let gb = (1.5 * most_mb / 1e3).ceil().max(10.0);
         let serial = if self.serial { " --serial" } else { "" };
         format!(
@@ -131,6 +131,7 @@ pub(crate) fn run(arguments: &Arguments, binary: impl FnOnce() -> Result<PathBuf
         has_page_cache: false,
         has_tls: false,
         warm_up_seconds: arguments.warm_up.into(),
+        warms_up_once: true,
         home: &home,
         rounds: arguments.pairs.get() as usize,
         seconds: arguments.seconds,
@@ -152,9 +153,10 @@ fn measure(service: &Service<'_>, arguments: &Arguments) -> Result<()> {
     let count = service.makes.len();
     let mut clusters: Vec<Option<Cluster>> = (0..count).map(|_| None).collect();
     let (mut tables, mut failed) = (String::new(), 0);
-    for &scenario in arguments.scenarios() {
+    for repeats in arguments.scenarios().chunk_by(Scenario::eq) {
+        let scenario = repeats[0];
         let mut runs: Vec<Vec<Figures>> = vec![Vec::new(); count];
-        for turn in 0..service.rounds * count {
+        for turn in 0..repeats.len() * service.rounds * count {
             // The order rotates, so that no broker always follows the same other one.
             let index = (turn + turn / count) % count;
             let name = format!("{}, {}", scenario.name(), service.makes[index].0.name());

@@ -1,9 +1,12 @@
 //! The rows on volumes, and one run of each.
 
 use std::num::NonZeroU32;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
+use odeon_launcher::{READY_LIMIT, poll, send_signal};
+use serde::Deserialize;
 
 use super::{Arguments, Cluster};
 use crate::sh::{self, Result};
@@ -13,6 +16,8 @@ use crate::versus::service::{Load, Row, Sample, Service, System};
 
 const TOPIC: &str = "service";
 const NEIGHBOUR: &str = "neighbour";
+/// This topic is filled once for each cluster.
+const BACKLOG: &str = "backlog";
 
 /// The names and values of a run's columns.
 pub(super) type Figures = Vec<(&'static str, f64)>;
@@ -35,10 +40,14 @@ pub(super) enum Scenario {
     Deletion,
     /// 53 MB/s while another topic is read from the volume
     Backlog,
+    /// That topic is read from a volume without writes
+    IdleBacklog,
     /// A light load on three nodes
     Healthy,
     /// Three nodes at full speed
     Flood,
+    /// 13 MB/s on three nodes, while one of them restarts and copies another topic from the others' volumes
+    CatchUp,
     /// A light load on three nodes, of which one takes 100 ms for a flush
     SlowDisk,
 }
@@ -49,7 +58,11 @@ impl Scenario {
     }
 
     pub(super) fn nodes(self) -> usize {
-        if matches!(self, Self::Healthy | Self::Flood | Self::SlowDisk) { 3 } else { 1 }
+        if matches!(self, Self::Healthy | Self::Flood | Self::CatchUp | Self::SlowDisk) {
+            3
+        } else {
+            1
+        }
     }
 
     fn row(self, arguments: &Arguments) -> Row {
@@ -57,10 +70,11 @@ impl Scenario {
         let (partitions, rate) = match self {
             Self::Full | Self::FullMany | Self::Flood => (48, 0),
             Self::Healthy | Self::SlowDisk => (6, fixed(200)),
+            Self::CatchUp => (48, fixed(20_000)),
             _ => (48, fixed(80_000)),
         };
         let partitions = arguments.partitions.map_or(partitions, NonZeroU32::get);
-        row(self.nodes(), Client::FranzGo, partitions, rate, &[])
+        Row { is_plain: true, ..row(self.nodes(), Client::FranzGo, partitions, rate, &[]) }
     }
 
     /// Measures once, on new topics. The volumes' limits apply only while the load runs.
@@ -72,8 +86,13 @@ impl Scenario {
         seconds: f64,
     ) -> Result<Figures> {
         let (row, nodes, preload_mb) = (self.row(arguments), &cluster.nodes, arguments.preload_mb);
-        let fill =
-            |load: &Load<'_>| sh::run(load.command(seconds).arg(format!("-fill-mb={preload_mb}")));
+        let preload = |topic| -> Result<Load<'_>> {
+            let other = service.create(topic, &row, cluster.system, nodes)?;
+            if self == Self::CatchUp {
+                stop_follower(&other)?;
+            }
+            other.fill(preload_mb.get()).map(|()| other)
+        };
         let mut configs = Vec::new();
         if self == Self::Retention {
             // The preload is two and a half segments for each partition.
@@ -86,22 +105,27 @@ impl Scenario {
         let mut neighbour = None;
         cluster.control(&format!("flush-us {}", arguments.flush_us))?;
         match self {
-            Self::Retention => fill(&load)?,
-            Self::Deletion | Self::Backlog => {
-                let other = service.create(NEIGHBOUR, &row, cluster.system, nodes)?;
-                fill(&other)?;
-                neighbour = Some(other);
+            Self::Retention => load.fill(preload_mb.get())?,
+            Self::Deletion | Self::CatchUp => {
+                neighbour = Some(preload(NEIGHBOUR)?);
                 evict(&nodes.folders(NEIGHBOUR)?)?;
+            }
+            Self::Backlog | Self::IdleBacklog => {
+                if nodes.folders(BACKLOG)?.is_empty() {
+                    preload(BACKLOG)?;
+                }
+                evict(&nodes.folders(BACKLOG)?)?;
             }
             Self::SlowDisk => cluster.control_one(3, "flush-us 100000")?,
             _ => {}
         }
-        let (before_mb, mut segments) = (cluster.sync()?, Vec::new());
+        let (before_mb, mut segments, mut catch_up_s) = (cluster.sync()?, Vec::new(), 0.0);
         cluster.control("limits 1")?;
         let sample = load.run_with(self.command(arguments, &load, seconds), &mut || {
             match self {
                 Self::Retention => segments = cluster.segments(TOPIC)?,
                 Self::Deletion => sh::run(&mut service.topic_command("delete", NEIGHBOUR, nodes))?,
+                Self::CatchUp => catch_up_s = restart_follower(service, cluster, seconds)?,
                 _ => {}
             }
             Ok(())
@@ -116,17 +140,20 @@ impl Scenario {
         }
         cluster.control("limits 0")?;
         let mut figures = common_figures(&sample, cluster.sync()? - before_mb);
-        if self.nodes() > 1 {
-            figures.push(("replicas removed", sample.figures.removed_replicas));
-            figures.push(("slow disks", slow_disks(service, cluster)? as f64));
-        }
-        if let Some(other) = neighbour {
-            if self == Self::Backlog {
-                figures.push(("drain MB/s", sample.figures.drain_mb_s));
-                service.delete(&other)?;
+        match self {
+            Self::Backlog => figures.push(("drain MB/s", sample.figures.drain_mb_s)),
+            Self::IdleBacklog => figures = vec![("drain MB/s", sample.figures.drain_mb_s)],
+            Self::CatchUp => {
+                figures.push(("in sync after, s", catch_up_s));
+                sh::run(&mut service.topic_command("delete", NEIGHBOUR, nodes))?;
             }
-            other.await_deletion()?;
+            _ if self.nodes() > 1 => {
+                figures.push(("replicas removed", sample.figures.removed_replicas));
+                figures.push(("slow disks", slow_disks(service, cluster)? as f64));
+            }
+            _ => {}
         }
+        neighbour.as_ref().map_or(Ok(()), Load::await_deletion)?;
         service.delete(&load)?;
         cluster.trim()?;
         Ok(figures)
@@ -135,17 +162,53 @@ impl Scenario {
     fn command(self, arguments: &Arguments, load: &Load<'_>, seconds: f64) -> Command {
         let producers = if matches!(self, Self::FullMany | Self::FixedMany) { 50 } else { 1 };
         let producers = arguments.producers.map_or(producers, NonZeroU32::get);
+        let producers = if self == Self::IdleBacklog { 0 } else { producers };
+        let watches_isr = self.nodes() > 1 && self != Self::CatchUp;
         let warm_up = if self == Self::SlowDisk { arguments.settle } else { 2 };
         let mut command = load.command(seconds);
-        command.arg("-compress=false").arg(format!("-producers={producers}"));
-        command.args([format!("-warm-up={warm_up}s"), format!("-watch-isr={}", self.nodes() > 1)]);
-        if self == Self::Backlog {
+        command.arg(format!("-producers={producers}"));
+        command.args([format!("-warm-up={warm_up}s"), format!("-watch-isr={watches_isr}")]);
+        if matches!(self, Self::Backlog | Self::IdleBacklog) {
             command
-                .args(["-backlog", NEIGHBOUR])
+                .args(["-backlog", BACKLOG])
                 .arg(format!("-backlog-mb={}", arguments.preload_mb));
         }
         command
     }
+}
+
+/// Stops node 3. A short load first creates the offsets topic, which needs all three nodes.
+fn stop_follower(load: &Load<'_>) -> Result<()> {
+    sh::output(load.command(1.0).args(["-rate=500", "-warm-up=0s"]))?;
+    send_signal(load.cluster.pids()[2], "TERM");
+    let has_exited = || load.cluster.exited().contains(&3).then_some(());
+    Ok(poll(READY_LIMIT, || has_exited().ok_or("node 3 did not stop"))?)
+}
+
+/// Starts node 3, and returns the seconds until it is in every ISR: infinity if the load ends first.
+fn restart_follower(service: &Service<'_>, cluster: &Cluster, seconds: f64) -> Result<f64> {
+    let began = Instant::now();
+    cluster.nodes.spawn(3)?;
+    let mut describe = service.topic_command("describe", NEIGHBOUR, &cluster.nodes);
+    describe.args([TOPIC, "--json"]).stdout(Stdio::piped());
+    while began.elapsed().as_secs_f64() < seconds {
+        let topics: Vec<Topic> = serde_json::from_slice(&sh::output(&mut describe)?)?;
+        if topics.iter().flat_map(|topic| &topic.partitions).all(|one| one.isr.contains(&3)) {
+            return Ok(began.elapsed().as_secs_f64());
+        }
+        std::thread::sleep(Duration::from_millis(400));
+    }
+    Ok(f64::INFINITY)
+}
+
+#[derive(Deserialize)]
+struct Topic {
+    partitions: Vec<Partition>,
+}
+
+#[derive(Deserialize)]
+struct Partition {
+    isr: Vec<u32>,
 }
 
 fn common_figures(sample: &Sample, written_mb: f64) -> Figures {
