@@ -68,7 +68,7 @@ pub(crate) struct Arguments {
     /// Measure the profile-guided build of `cargo xtask dist` instead of `cargo build --release`
     #[arg(long)]
     guided: bool,
-    /// Leave Kafka out of the service load
+    /// Leave Kafka out of the service load or of --ops
     #[arg(long, conflicts_with_all = ["gate", "peak"])]
     no_kafka: bool,
     /// Leave Odeon's page-cache mode out of the service load
@@ -164,6 +164,8 @@ impl Arguments {
 struct Bench {
     /// The load program.
     load: PathBuf,
+    /// The service's load program, which also times starts.
+    service: PathBuf,
     /// The Odeon binary, for nodes and for the CLI.
     odeon: PathBuf,
     /// Another Odeon binary, which takes Kafka's place.
@@ -206,9 +208,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let has_peak = !peak_rows.is_empty() || arguments.clients;
     let has_kafka = !arguments.no_kafka || has_peak;
     let jars = has_kafka.then(kafka_jars).transpose()?;
-    let program = (!service_rows.is_empty()).then(|| service::program("service")).transpose()?;
+    let program = service::program("service")?;
     service_rows.iter().try_for_each(service::Row::install)?;
-    has_peak.then(load::program).transpose()?;
+    (has_peak && !arguments.ops).then(load::program).transpose()?;
     if namespace::rerun_with_reno(("ODEON_BINARY", &odeon))? {
         return Ok(());
     }
@@ -219,10 +221,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         odeon.display()
     );
     let mut missed = 0;
-    if let Some(program) = &program {
+    if !service_rows.is_empty() {
         let makes =
             service::makes(&odeon, baseline.as_deref(), jars.filter(|_| !arguments.no_kafka));
-        missed += measure_service(arguments, program, &odeon, makes, &service_rows)?;
+        missed += measure_service(arguments, &program, &odeon, makes, &service_rows)?;
     }
     if has_peak {
         let mut bench = prepare(odeon, pairs, seconds, minutes(arguments, &peak_rows))?;
@@ -296,7 +298,11 @@ fn minutes(arguments: &Arguments, rows: &[&Row]) -> f64 {
     }
     let rows = rows.iter().map(|row| row.minutes(pairs, arguments.seconds()));
     let rows = if arguments.ops { 0.0 } else { rows.sum() };
-    let ops = if arguments.has_ops() { ops::minutes(pairs, !arguments.gate) } else { 0.0 };
+    let ops = if arguments.has_ops() {
+        ops::minutes(pairs, !arguments.gate && !arguments.no_kafka)
+    } else {
+        0.0
+    };
     rows + ops
 }
 
@@ -337,7 +343,7 @@ fn measure(arguments: &Arguments, bench: &Bench, rows: &[&Row]) -> Result<usize>
     }
     let mut missed = gate::check_targets(&lines);
     if arguments.has_ops() {
-        missed += ops::measure(bench, !arguments.gate)?;
+        missed += ops::measure(bench, !arguments.gate && !arguments.no_kafka)?;
     }
     Ok(missed)
 }
@@ -367,12 +373,13 @@ fn write_chart(bench: &Bench, name: &str, figures: &serde_json::Value) -> Result
     Ok(())
 }
 
-/// Builds the load program, fetches Kafka and reserves warm memory.
+/// Fetches Kafka and reserves warm memory. The caller builds the load programs that it needs.
 fn prepare(odeon: PathBuf, pairs: usize, seconds: f64, minutes: f64) -> Result<Bench> {
     let home = sh::target().join("versus");
     let jars = kafka_jars()?;
     Ok(Bench {
-        load: load::program()?,
+        load: load::path(),
+        service: sh::target().join("versus/service"),
         odeon,
         baseline: None,
         jars,

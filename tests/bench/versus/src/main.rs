@@ -36,8 +36,6 @@ struct Arguments {
 enum Load {
     /// Produce as fast as it goes, or at a rate
     Produce(produce::Arguments),
-    /// One record into each partition: how long until all are acknowledged?
-    First(produce::FirstArguments),
     /// Read every partition from the beginning
     Consume(consume::Arguments),
     /// A paced producer and a consumer: how old is a record when it is read?
@@ -84,7 +82,6 @@ fn setting(text: &str) -> std::result::Result<(String, String), String> {
 fn main() -> ExitCode {
     let done = match Arguments::parse().load {
         Load::Produce(arguments) => produce::run(&arguments),
-        Load::First(arguments) => produce::first(&arguments),
         Load::Consume(arguments) => consume::run(&arguments),
         Load::Latency(arguments) => latency::run(&arguments),
         Load::Bare(pace) => bare::run(&pace),

@@ -1,4 +1,4 @@
-//! Produces at full speed or at a fixed rate, and times the first record after a broker's start.
+//! Produces at full speed or at a fixed rate.
 
 use std::sync::Barrier;
 use std::thread;
@@ -13,18 +13,6 @@ use crate::{Result, Target};
 /// Queue limits that keep a fast producer busy, as its user would set them.
 const QUEUE: [(&str, &str); 2] =
     [("queue.buffering.max.messages", "1000000"), ("queue.buffering.max.kbytes", "262144")];
-/// Short backoffs, to find a broker quickly that has just started.
-const EAGER: [(&str, &str); 9] = [
-    ("acks", "all"),
-    ("linger.ms", "0"),
-    ("retry.backoff.ms", "10"),
-    ("retry.backoff.max.ms", "20"),
-    ("reconnect.backoff.ms", "10"),
-    ("reconnect.backoff.max.ms", "20"),
-    ("topic.metadata.refresh.fast.interval.ms", "20"),
-    ("message.timeout.ms", "300000"),
-    ("log_level", "0"),
-];
 /// How long the last acknowledgement may take.
 const FLUSH_LIMIT: Duration = Duration::from_secs(60);
 /// The latency of one in this many records is measured.
@@ -54,15 +42,6 @@ pub(crate) struct Arguments {
     /// No more than so many records of all together
     #[arg(long, default_value_t = u64::MAX)]
     records: u64,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct FirstArguments {
-    #[command(flatten)]
-    target: Target,
-    /// Give up after so long
-    #[arg(long, default_value_t = 300)]
-    seconds: u64,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
@@ -240,38 +219,4 @@ fn payloads(size_bytes: usize) -> Vec<u8> {
         ring.push(if (index / 16) % 2 == 0 { letter } else { b'z' });
     }
     ring
-}
-
-/// One record into each partition of a topic that may not be there yet.
-pub(crate) fn first(arguments: &FirstArguments) -> Result<()> {
-    let limit = Duration::from_secs(arguments.seconds);
-    let (began, cpu) = (Instant::now(), figures::cpu());
-    let mut producer = rdkafka::Producer::new(&arguments.target, &EAGER)?;
-    let partitions = loop {
-        match producer.partitions(limit.saturating_sub(began.elapsed())) {
-            Ok(partitions) => break partitions,
-            Err(error) if began.elapsed() >= limit => return Err(error),
-            Err(_) => thread::sleep(Duration::from_millis(5)),
-        }
-    };
-    for partition in 0..partitions {
-        while !producer.produce(Some(partition), b"first", None)? {
-            producer.poll(Duration::from_millis(5));
-        }
-    }
-    producer.flush(limit.saturating_sub(began.elapsed()))?;
-    let acks = producer.acks();
-    if let Some(error) = &acks.error {
-        eprintln!("odeon-versus: {error}");
-    }
-    let figures = Figures {
-        records: acks.acknowledged,
-        failed: acks.failed,
-        size_bytes: acks.acknowledged * 5,
-        seconds: began.elapsed().as_secs_f64(),
-        client_cpu_s: (figures::cpu() - cpu).as_secs_f64(),
-        ended_unix_s: figures::unix_s(),
-        ..Figures::default()
-    };
-    figures.print()
 }

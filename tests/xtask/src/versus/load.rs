@@ -20,7 +20,6 @@ pub(crate) struct Figures {
     pub(crate) seconds: f64,
     pub(crate) client_cpu_s: f64,
     pub(crate) client_peak_mb: f64,
-    pub(crate) ended_unix_s: f64,
     pub(crate) p50_ms: Option<f64>,
     pub(crate) p99_ms: Option<f64>,
     pub(crate) p999_ms: Option<f64>,
@@ -54,7 +53,12 @@ pub(crate) fn program() -> Result<PathBuf> {
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--release", "--features=bench", "--target-dir"]).arg(&home);
     sh::run(cargo.current_dir(sh::root().join("tests/bench/versus")))?;
-    Ok(home.join("release/odeon-versus"))
+    Ok(path())
+}
+
+/// Where [`program`] builds it.
+pub(crate) fn path() -> PathBuf {
+    sh::target().join("versus/release/odeon-versus")
 }
 
 /// Runs a load against a cluster to completion. With `record`, perf profiles the brokers into that file.

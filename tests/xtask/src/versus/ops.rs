@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -11,13 +12,11 @@ use super::gate;
 use super::load;
 use super::stats::{Spread, resident_mb, short};
 use crate::nodes::{Make, Nodes};
-use crate::sh::Result;
+use crate::sh::{self, Result};
 
 /// The time until memory is released and the JIT compiler is idle.
 pub(super) const IDLE: Duration = Duration::from_secs(8);
 const PARTITIONS: u32 = 5_000;
-/// With 1 KiB per record, this is 2 GB.
-const RECORDS: u32 = 2_000_000;
 
 /// Each measure, its unit, and the target for Odeon's median. Kafka's figure is only reported.
 const MEASURES: [(&str, &str, Option<f64>); 9] = [
@@ -88,12 +87,8 @@ fn one_round(bench: &Bench, make: &Make) -> Result<[f64; 9]> {
     stop(&nodes)?;
     let again_ms = start(bench, &nodes, "first", 1)?;
 
-    let records = RECORDS.to_string();
     load::create(bench, &nodes, make, "large", 1)?;
-    let mut produce = load::command(bench, &nodes, "produce", "large");
-    produce.args(["--size-bytes", "1024", "--records", &records]);
-    produce.args(["--seconds", "60", "-X", "batch.size=262144"]);
-    load::figures(&mut produce)?;
+    sh::run(client(bench, &nodes, "large").args(["-fill-mb=2000", "-fill-bytes=1024"]))?;
     nodes.stop("KILL")?;
     let recovered_ms = start(bench, &nodes, "large", 1)?;
     nodes.stop("KILL")?;
@@ -124,14 +119,15 @@ pub(super) fn start(bench: &Bench, nodes: &Nodes, topic: &str, partitions: u32) 
 
 /// Writes a record to each partition, and returns the time of the last acknowledgement in Unix seconds.
 pub(super) fn first(bench: &Bench, nodes: &Nodes, topic: &str, partitions: u32) -> Result<f64> {
-    // With thousands of partitions, librdkafka would take longer than the broker.
-    let load = if partitions == 1 { "first" } else { "many" };
-    let mut first = load::command(bench, nodes, load, topic);
-    if partitions > 1 {
-        first.args(["--partitions", &partitions.to_string(), "--once"]);
-        first.args(["--connections", "16", "--records", "1"]);
-    }
-    Ok(load::figures(&mut first)?.ended_unix_s)
+    let mut first = client(bench, nodes, topic);
+    first.arg("-first").arg(format!("-partitions={partitions}"));
+    Ok(serde_json::from_slice(&sh::output(&mut first)?)?)
+}
+
+fn client(bench: &Bench, nodes: &Nodes, topic: &str) -> Command {
+    let mut command = Command::new(&bench.service);
+    command.args(["-bootstrap", &nodes.addresses, "-topic", topic]);
+    command
 }
 
 /// Stops the nodes with `SIGTERM`, and returns the milliseconds that it took.

@@ -65,6 +65,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let row = rows.first().copied();
     let row = row.ok_or("no row has that in its name; `versus --list` names them")?;
     // The PGO build is not used, because it inlines many functions into one.
+    super::load::program()?;
     let bench = super::prepare(compat::odeon("profiling")?, 1, arguments.seconds, 1.0)?;
     let [kafka, odeon] = bench.makes();
     let make = if arguments.kafka { kafka } else { odeon };
