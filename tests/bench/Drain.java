@@ -19,7 +19,8 @@ public class Drain {
         Map<String, Object> writes = Map.of("bootstrap.servers", args[0], "linger.ms", 0);
         var consumer = new KafkaConsumer<>(reads, new ByteArrayDeserializer(), new ByteArrayDeserializer());
         var producer = new KafkaProducer<>(writes, new ByteArraySerializer(), new ByteArraySerializer());
-        var partitions = consumer.partitionsFor(topic).stream().map(p -> new TopicPartition(topic, p.partition())).toList();
+        var partitions = consumer.partitionsFor(topic).stream()
+            .map(p -> new TopicPartition(topic, p.partition())).toList();
         consumer.assign(partitions);
         partitions.forEach(consumer::position);
         var empty = new ProducerRecord<byte[], byte[]>(topic, new byte[0]);

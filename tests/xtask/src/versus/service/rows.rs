@@ -149,8 +149,8 @@ impl FromStr for Row {
             Some(row)
         };
         let parsed = parse()
-            .ok_or("expected a part of exactly one name of --list, or 1 to 9 nodes, partitions and a rate, as in 1/6/1000 \
-             or 3/48/full; /plain and /poll=MS, up to 10000, may follow any rate but encoded")?;
+            .ok_or("expected a part of exactly one name of --list, or 1 to 9 nodes, partitions and a rate, \
+             as in 1/6/1000 or 3/48/full; /plain and /poll=MS, up to 10000, may follow any rate but encoded")?;
         Ok(named(&parsed.name()).pop().unwrap_or(parsed))
     }
 }
