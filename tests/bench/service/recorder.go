@@ -71,10 +71,10 @@ func (r *recorder) isMeasured(at time.Duration) bool {
 	return at >= time.Duration(r.start.Load()) && !r.isOver(at)
 }
 
-// paysForPolls is true from the warm-up until five polls after the interval. A consumer that has fallen further behind
-// then reads the rest at no cost, so that it does not lengthen the run.
+// paysForPolls is true from two polls before the interval until five polls after it. A consumer that has fallen further
+// behind then reads the rest at no cost, so that it does not lengthen the run.
 func (r *recorder) paysForPolls() bool {
-	return r.start.Load() != math.MaxInt64 && !r.isOver(r.now()-5*r.pollCost)
+	return r.now()+2*r.pollCost >= time.Duration(r.start.Load()) && !r.isOver(r.now()-5*r.pollCost)
 }
 
 // fail ends the program: figures from a run that lost records would mean nothing.
