@@ -17,7 +17,7 @@ use crate::controller::{ControllerHandle, Election, ElectionResult, Refusal};
 mod impaired;
 mod leaders;
 
-pub(super) use impaired::leave_impaired_disks;
+pub(super) use impaired::{leave_impaired_disks, may_have_resigned};
 pub(super) use leaders::{prepare_stop, serve};
 
 /// A mesh service that takes leaderships, and returns the keys of those whose ISR is behind. The others hold writes.

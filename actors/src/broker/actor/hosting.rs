@@ -18,6 +18,7 @@ use odeon_model::{LeaderEpoch, NodeId, Uuid};
 use super::{Action, BrokerState, DesiredState, ReplicaError};
 use crate::broker::logs::open;
 use crate::broker::reconcile::Which;
+use crate::broker::transfer::may_have_resigned;
 use crate::limits::{REPLICAS, runnable_replicas};
 use crate::partition::follower::{self, FollowerArguments};
 use crate::partition::leader::{self, LeaderArguments};
@@ -91,7 +92,7 @@ impl BrokerState {
         {
             // With this lock, a stop either finds the route, or holds its writes from the first one.
             let is_stopping = arguments.stopping.borrow();
-            if *is_stopping {
+            if *is_stopping || may_have_resigned(arguments, (topic_id, which.partition)) {
                 route.leader.begin_hand_over();
             }
             arguments.routing.insert(route.clone());

@@ -22,7 +22,7 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(2);
 const STOP_CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
-pub(super) struct Leaders {
+struct Leaders {
     node_id: NodeId,
     /// The mesh outlives the node, and must not keep its logs open.
     routing: Weak<RoutingTable>,
@@ -91,7 +91,7 @@ fn lacks_slow_replica(image: &MetadataImage, node: NodeId) -> bool {
 }
 
 impl Leaders {
-    pub(super) fn new(arguments: &BrokerArguments) -> Self {
+    fn new(arguments: &BrokerArguments) -> Self {
         Self {
             node_id: arguments.node_id,
             routing: Arc::downgrade(&arguments.routing),
@@ -129,7 +129,7 @@ impl Leaders {
 
     /// Holds a partition's writes in the given epoch or a later one. Returns its leader if the ISR is still behind
     /// after `limit`. A leader that cannot start acknowledges nothing, and may be replaced.
-    pub(super) async fn hold(
+    async fn hold(
         &self,
         routing: &RoutingTable,
         one: Leadership,

@@ -13,6 +13,7 @@ use odeon_metadata::PartitionImage;
 use odeon_model::config::TopicConfig;
 use odeon_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::oneshot;
 
 use super::hand_over::HandOver;
 use super::handle::LeaderHandle;
@@ -124,6 +125,8 @@ pub(super) struct Leading {
     isr_check_scheduled: bool,
     /// Runs until an announced election expires.
     hand_over_timer: Option<TaskGuard<()>>,
+    /// A hand-over that waits until the followers have the log up to this offset.
+    awaited_end: Option<(Offset, oneshot::Sender<()>)>,
     /// Whether the last write failed for lack of disk space.
     is_full: bool,
     stall: Stall,
@@ -162,9 +165,8 @@ impl Actor for PartitionLeader {
         if let Some(handle) = &arguments.handle {
             handle.attach(myself.clone());
         }
-        if let Some((config, producer_id_expiration_ms)) = arguments.settings.get() {
-            arguments.config = config;
-            arguments.producer_id_expiration_ms = producer_id_expiration_ms;
+        if let Some(settings) = arguments.settings.get() {
+            (arguments.config, arguments.producer_id_expiration_ms) = settings;
         }
         let now = arguments.clock.monotonic();
         if arguments.restarts.begins(now) {
@@ -237,6 +239,7 @@ impl Actor for PartitionLeader {
             barriers: Vec::new(),
             isr_check_scheduled: false,
             hand_over_timer: None,
+            awaited_end: None,
             is_full: false,
             appended_ms: 0,
             lost,
@@ -304,6 +307,10 @@ impl Actor for PartitionLeader {
                 state.expire_hand_over(&myself);
                 state.publish();
             }
+            LeaderMsg::AwaitFollowers(reply) => {
+                state.awaited_end = Some((state.arguments.log.view().log_end(), reply));
+                state.publish();
+            }
             LeaderMsg::Unreachable(follower) => {
                 state.decide.set_unreachable(follower);
                 state.check_isr(&myself);
@@ -347,6 +354,7 @@ impl Leading {
         let is_under_min_isr = self.decide.is_under_min_isr();
         self.arguments.view.publish_under_min_isr(is_under_min_isr);
         self.arguments.view.publish_handed_over(self.decide.handed_over_to());
+        self.advance_hand_over();
         let is_pair = done.len() == 1 && self.arguments.view.signal.registered() == 1;
         if is_pair
             && !is_under_min_isr

@@ -144,6 +144,17 @@ impl LeaderHandle {
         let _ = self.0.slot.cast(LeaderMsg::CheckHandOver);
     }
 
+    /// Waits until the in-sync followers have all records that are written now, but not for the leader's own sync.
+    /// Returns `false` if the leader stops first, or if another call replaces this one. Cancel safe.
+    pub async fn await_followers(&self) -> bool {
+        self.ask(LeaderMsg::AwaitFollowers).await.is_some()
+    }
+
+    /// Makes a leader whose view was closed fail its pending writes.
+    pub fn notify_closed(&self) {
+        let _ = self.0.slot.cast(LeaderMsg::CheckHandOver);
+    }
+
     /// Reports that a follower's node has stopped fetching.
     pub(crate) fn report_unreachable(&self, follower: NodeId) {
         let _ = self.0.slot.cast(LeaderMsg::Unreachable(follower));

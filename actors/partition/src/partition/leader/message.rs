@@ -136,8 +136,10 @@ pub(super) enum LeaderMsg {
     },
     /// The replicas or the ISR have changed.
     SetReplicas(Arc<PartitionImage>),
-    /// An election was announced or cancelled, or its announcement has expired.
+    /// An election was announced, was cancelled or has happened, or its announcement has expired.
     CheckHandOver,
+    /// Reply when the in-sync followers have all records that are written now.
+    AwaitFollowers(oneshot::Sender<()>),
     /// A follower's node has not fetched for `replica.lag.time.max.ms`.
     Unreachable(NodeId),
     /// A follower's position.

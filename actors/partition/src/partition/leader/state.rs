@@ -190,6 +190,12 @@ impl<R> LeaderState<R> {
         self.high_watermark
     }
 
+    /// Whether every follower that may be in the ISR has the log up to `end`, even if the leader has not synced it.
+    pub(super) fn followers_have(&self, end: Offset) -> bool {
+        self.replicas.replicated_to(end, self.rules.durability) == Some(end)
+            || self.high_watermark >= end
+    }
+
     /// Notes the followers that the ISR needs despite their impaired disks.
     pub(super) fn set_recalled(&mut self, recalled: Vec<NodeId>) {
         self.replicas.recalled = recalled;

@@ -414,6 +414,19 @@ fn a_leader_with_a_full_disk_loses_no_acknowledged_record_when_it_resigns() {
 }
 
 #[test]
+fn an_impaired_leader_waits_for_the_syncs_of_all_followers_but_not_for_its_own() {
+    let mut state = three(Durability::Fsync, &[1, 2, 3]);
+    state.written(10, NOW);
+    state.wait(9, 9);
+    for (follower, flushed) in [(2, 10), (3, 9), (3, 10)] {
+        assert!(!state.followers_have(10));
+        state.report(follower, at(10, flushed), NOW);
+    }
+    assert!(state.followers_have(10));
+    assert!(answered(&mut state).is_empty());
+}
+
+#[test]
 fn a_leader_that_commits_alone_waits_for_a_recalled_impaired_follower() {
     for (recalled, committed) in [(vec![], 20), (vec![2], 10)] {
         let rules = rules(1, Durability::PageCache);

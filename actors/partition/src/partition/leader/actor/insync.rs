@@ -9,7 +9,7 @@ use odeon_actors_controller::impaired_disks;
 use odeon_actors_controller::restrictions::has_failed_directory;
 use odeon_kernel::{TaskGuard, spawn};
 use odeon_metadata::PartitionImage;
-use odeon_model::NodeId;
+use odeon_model::{ErrorCode, NodeId};
 use ractor::ActorRef;
 
 use super::{LeaderArguments, LeaderMsg, Leading};
@@ -170,6 +170,18 @@ impl Leading {
                 let _ = myself.cast(LeaderMsg::CheckHandOver);
             })
         });
+    }
+
+    /// Reports that the followers have caught up. Once the epoch has ended, they confirm no more writes, so those fail.
+    pub(super) fn advance_hand_over(&mut self) {
+        if let Some((_, reply)) =
+            self.awaited_end.take_if(|(end, _)| self.decide.followers_have(*end))
+        {
+            let _ = reply.send(());
+        }
+        if self.arguments.view.is_closed() {
+            self.fail_pending_acks(&ErrorCode::NotLeaderOrFollower.into());
+        }
     }
 
     /// Continues the previous incarnation's hand-over. A leader that has been replaced meanwhile holds `acks=1` writes

@@ -72,6 +72,11 @@ impl Leading {
             return;
         }
         let id = BatchId::from(batch.header());
+        if self.arguments.view.is_closed() {
+            self.lose(id);
+            let _ = reply.send(Err(ErrorCode::NotLeaderOrFollower.into()));
+            return;
+        }
         // A coordinator cannot undo its state change, so its batch waits for the ISR to grow instead of failing.
         let must_wait = matches!(origin, Origin::Coordinator);
         if let Err(code) = self.decide.admit(acks)
