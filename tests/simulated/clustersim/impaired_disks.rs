@@ -1,4 +1,4 @@
-//! Directed tests of three nodes, of which one has a slow or a full disk.
+//! Directed tests of nodes with slow or full disks.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use odeon_kernel::spawn;
 use odeon_metadata::PartitionImage;
 use odeon_model::NodeId;
 use odeon_tests::cluster::TestTopic;
+use odeon_tests::records::batch;
 use odeon_tests::{ClusterBuilder, TestCluster, poll_every};
 
 use super::commands::Command;
@@ -217,5 +218,74 @@ fn a_full_follower_leaves_the_isr_within_seconds_and_returns_when_it_has_space()
         cluster.set_volume(full, "/data", 4 << 30, 0);
         assert!(within(&cluster, 15, || is_in_sync(&cluster, "orders")).await);
         assert_eq!(cluster.log(full, "orders", 0).unwrap().view().log_end(), 1);
+    });
+}
+
+#[test]
+fn a_hand_over_waits_neither_for_the_slow_disk_nor_for_the_deletions_on_it() {
+    simulate(builder(), |cluster| async move {
+        let orders = cluster.create_topic("orders", 3, 3).await;
+        cluster.create_topic("old", 1, 3).await;
+        let slow = cluster.controller().unwrap();
+        let led =
+            (0..3).find(|index| cluster.leader_of("orders", *index).unwrap().0 == slow).unwrap();
+        let speed = DiskSpeed { latency: Duration::from_secs(5), ..SLOW };
+        cluster.throttle_disk(slow, Some(("/data", speed)));
+        assert!(throughout(&cluster, 9, || !is_marked(&cluster)).await);
+        Command::start(&cluster, "topic delete old").await.unwrap();
+        let (mut client, now_ms) = (cluster.client("producer"), cluster.clock().now_ms());
+        client.produce_for_leader(slow, "orders", led, batch(now_ms, &["acks=1"])).await.unwrap();
+        let mut client = client.with_request_timeout(Duration::from_secs(30));
+        let pending = spawn(async move {
+            client.produce(slow, "orders", led, batch(now_ms, &["pending"])).await
+        });
+        // The slow node cannot create these logs yet.
+        let creator = cluster.clone();
+        let new = spawn(async move { creator.create_topic("new", 3, 3).await });
+        assert!(within(&cluster, 10, || is_marked(&cluster)).await);
+        let has_left = || lacks_only(&cluster, "orders", slow) && lacks_only(&cluster, "new", slow);
+        assert!(within(&cluster, 1, || has_left() && pending.is_finished()).await);
+        let error = pending.await.unwrap().unwrap_err();
+        assert!(format!("{error:?}").contains("NotLeaderOrFollower"), "{error:?}");
+        assert_eq!(orders.fetch(led, 0).await, ["acks=1", "pending"]);
+        assert_eq!(new.await.unwrap().produce(0, "first").await, 0);
+    });
+}
+
+#[test]
+fn two_slow_disks_of_three_are_reported_until_their_repair_and_stay_in_sync() {
+    simulate(builder(), |cluster| async move {
+        let orders = cluster.create_topic_with("orders", 1, 3, &[(MIN_ISR, "2")]).await;
+        // The controller compares only the disks that have had eight probes.
+        assert!(throughout(&cluster, 9, || !is_marked(&cluster)).await);
+        (1..=2).for_each(|id| cluster.throttle_disk(id, Some(("/data", SLOW))));
+        assert!(throughout(&cluster, 25, || is_in_sync(&cluster, "orders")).await);
+        let found = health::until(&cluster, |found| found.problems.len() == 2).await;
+        for (id, problem) in (1..).zip(&found.problems) {
+            assert!(
+                problem.message.starts_with(&format!("Node {id} has a slow disk")),
+                "{problem:?}"
+            );
+        }
+        assert_eq!(orders.produce(0, "kept").await, 0);
+        (1..=2).for_each(|id| cluster.throttle_disk(id, None));
+        assert!(throughout(&cluster, 17, || is_in_sync(&cluster, "orders")).await);
+        health::until(&cluster, |found| found.problems.is_empty()).await;
+    });
+}
+
+#[test]
+fn the_only_disk_is_reported_while_its_syncs_take_seconds() {
+    simulate(ClusterBuilder::new(1), |cluster| async move {
+        let orders = cluster.create_topic("orders", 1, 1).await;
+        for (seconds, cause) in [(2, "takes 20"), (25, "has taken more than 15s")] {
+            let speed = DiskSpeed { latency: Duration::from_secs(seconds), ..SLOW };
+            cluster.throttle_disk(1, Some(("/data", speed)));
+            let message = report(&cluster, 1).await;
+            assert!(message.contains(cause), "{message}");
+            cluster.throttle_disk(1, None);
+            health::until(&cluster, |found| found.problems.is_empty()).await;
+        }
+        assert_eq!(orders.produce(0, "kept").await, 0);
     });
 }

@@ -20,6 +20,11 @@ const RATIO: u32 = 5;
 /// A difference in load that explains no delay.
 const NEGLIGIBLE_BYTES_PER_SECOND: u64 = 4_000_000;
 
+/// A probe queues behind the directory's own work, so it may take this long for each MB/s, within the two limits.
+const TIME_PER_MEGABYTE: Duration = Duration::from_millis(25);
+const IDLE_LIMIT: Duration = Duration::from_millis(200);
+const BUSY_LIMIT: Duration = Duration::from_secs(5);
+
 /// What a broker reports about its disks in a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskReports {
@@ -60,6 +65,11 @@ impl Speed {
         own >= FLOOR
             && faster().count() * 2 > peers.len()
             && faster().any(|peer| peer.bytes_per_second >= load - load / 5)
+    }
+
+    /// Whether a comparison with other disks could show that this one is slow.
+    pub fn is_suspect(&self) -> bool {
+        self.second_fastest >= FLOOR
     }
 
     /// Whether this disk is clearly not slow. The margin keeps a disk near the threshold from changing its state.
@@ -103,18 +113,38 @@ impl Probes {
         self.0.len() == WINDOW && self.0.iter().all(is_idle)
     }
 
-    /// Summarizes the probes.
-    pub fn report(&self, directory: Uuid) -> DiskReport {
+    /// Describes why the disk is slow, if it is: for its load, or beside any of `peers`. This suffices for a report,
+    /// but not for an isolation, which needs enough faster disks.
+    pub fn slowness(&self, peers: &[Speed]) -> Option<String> {
         let mut times = Vec::from_iter(self.0.iter().filter_map(|one| one.time));
         times.sort_unstable();
-        let speed = (times.len() == WINDOW).then(|| Speed {
+        let median = *times.iter().nth_back(WINDOW / 2 - 1)?;
+        let total: f64 = self.0.iter().map(|one| one.bytes_per_second as f64).sum();
+        let load = total / self.0.len() as f64 / 1e6;
+        let own = format!("a sync of one byte takes {} ms at {load:.1} MB/s", median.as_millis());
+        if median >= TIME_PER_MEGABYTE.mul_f64(load).clamp(IDLE_LIMIT, BUSY_LIMIT) {
+            return Some(own);
+        }
+        let speed = self.speed()?;
+        let faster = peers.iter().find(|peer| speed.is_slow(&[**peer]))?;
+        Some(format!("{own}, and {} ms on another node", faster.median.as_millis()))
+    }
+
+    /// Summarizes the probes.
+    pub fn report(&self, directory: Uuid) -> DiskReport {
+        let is_full = self.0.iter().take(FULL_WINDOW).any(|one| one.is_full);
+        DiskReport { directory, is_full, speed: self.speed() }
+    }
+
+    fn speed(&self) -> Option<Speed> {
+        let mut times = Vec::from_iter(self.0.iter().filter_map(|one| one.time));
+        times.sort_unstable();
+        (times.len() == WINDOW).then(|| Speed {
             second_fastest: times[1],
             median: times[WINDOW / 2],
             second_slowest: times[WINDOW - 2],
             bytes_per_second: self.0.iter().map(|one| one.bytes_per_second / WINDOW as u64).sum(),
-        });
-        let is_full = self.0.iter().take(FULL_WINDOW).any(|one| one.is_full);
-        DiskReport { directory, is_full, speed }
+        })
     }
 }
 
@@ -126,6 +156,10 @@ mod tests {
 
     /// The speed after `WINDOW` probes that repeat these times.
     fn speed(millis: &[u64], megabytes_per_second: u64) -> Speed {
+        probes(millis, megabytes_per_second).speed().unwrap()
+    }
+
+    fn probes(millis: &[u64], megabytes_per_second: u64) -> Probes {
         let mut probes = Probes::default();
         for time in millis.iter().cycle().take(WINDOW) {
             probes.add(Probe {
@@ -134,7 +168,28 @@ mod tests {
                 is_full: false,
             });
         }
-        probes.report(Uuid::ZERO).speed.unwrap()
+        probes
+    }
+
+    #[test]
+    fn a_disk_is_reported_if_its_load_does_not_explain_its_delay_or_one_peer_is_far_faster() {
+        for (millis, load, is_slow) in [
+            (199, 0, false),
+            (200, 0, true),
+            (900, 20, true),
+            (900, 53, false),
+            (2_500, 110, false),
+            (5_000, 1_000, true),
+        ] {
+            assert_eq!(probes(&[millis], load).slowness(&[]).is_some(), is_slow, "{millis} {load}");
+        }
+        let peers = [speed(&[100], 50), speed(&[2], 50)];
+        assert_eq!(
+            probes(&[100], 50).slowness(&peers).unwrap(),
+            "a sync of one byte takes 100 ms at 50.0 MB/s, and 2 ms on another node"
+        );
+        assert_eq!(probes(&[100], 50).slowness(&peers[..1]), None);
+        assert_eq!(probes(&[100], 120).slowness(&peers), None, "it also serves a backlog");
     }
 
     #[test]

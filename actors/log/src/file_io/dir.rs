@@ -78,6 +78,7 @@ pub struct DirState {
     pub(crate) ran_out: AtomicBool,
     has_rejected_copy: AtomicBool,
     is_impaired: AtomicBool,
+    slowness: Mutex<Option<String>>,
     pub(crate) appended_bytes: AtomicU64,
     cold_read_bytes: AtomicU64,
     /// When the cluster was last recovered, in milliseconds since 1970; `i64::MIN` if never.
@@ -124,6 +125,7 @@ impl DirState {
             ran_out: AtomicBool::new(false),
             has_rejected_copy: AtomicBool::new(false),
             is_impaired: AtomicBool::new(false),
+            slowness: Mutex::default(),
             appended_bytes: AtomicU64::new(0),
             cold_read_bytes: AtomicU64::new(0),
             recovered_ms: AtomicI64::new(i64::MIN),
@@ -262,6 +264,16 @@ impl DirState {
 
     pub(crate) fn is_impaired(&self) -> bool {
         self.is_impaired.load(Ordering::Relaxed)
+    }
+
+    /// Sets the evidence that the disk is slow, for health to report.
+    pub fn set_slowness(&self, evidence: Option<String>) {
+        *lock(&self.slowness) = evidence;
+    }
+
+    /// Returns the evidence that the disk is slow, unless the directory is offline.
+    pub fn slowness(&self) -> Option<String> {
+        lock(&self.slowness).clone().filter(|_| !self.is_offline())
     }
 
     /// Notes that a follower's append has failed for lack of space.

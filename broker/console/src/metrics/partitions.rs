@@ -215,7 +215,7 @@ fn logs(out: &mut Exposition, node: &NodeHandle) -> HashMap<TopicId, u64> {
             free,
             capacity,
             Some(dir.is_offline().into()),
-            Some(impairment.is_some().into()),
+            Some((impairment.is_some() || dir.slowness().is_some()).into()),
         ];
         (dir.path().display().to_string(), values)
     });
@@ -228,7 +228,7 @@ fn logs(out: &mut Exposition, node: &NodeHandle) -> HashMap<TopicId, u64> {
             "odeon_log_dir_offline",
             "1 if a log directory has failed and its replicas are not served.",
         ),
-        ("odeon_log_dir_impaired", "1 if a log directory is isolated because it is slow or full."),
+        ("odeon_log_dir_impaired", "1 if a log directory is slow or full."),
     ];
     for (column, (name, help)) in families.into_iter().enumerate() {
         let dirs = dirs.iter();

@@ -10,35 +10,36 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_actors::impaired_disks::probes::{DiskReport, Probe, Probes};
+use odeon_actors::impaired_disks::probes::DiskReport;
 use odeon_actors::node::NodeHandle;
 use odeon_kernel::clock::timeout;
 use odeon_kernel::disk::OpenMode;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{SharedDisk, TaskGuard, watch};
-use odeon_log::DirState;
 use odeon_model::Uuid;
+
+mod episode;
+mod meter;
+
+use meter::Meter;
 
 /// The file that a probe writes. It holds no data.
 const PROBE_FILE: &str = ".io-probe";
 const PROBES_PER_TIMEOUT: u32 = 5;
-/// The longest time between two probes of a log directory.
-const INTERVAL: Duration = Duration::from_secs(1);
-const IDLE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The directories that count as hung.
 pub(super) type HungDirs = watch::Sender<BTreeSet<PathBuf>>;
 /// The results for each log directory.
 pub(super) type ProbedDirs = watch::Sender<BTreeMap<Uuid, DiskReport>>;
 
-/// Starts a task on `system` for each log directory and for the metadata directory.
+/// Starts a task on `system` for each log directory and for the metadata directory. A node without peers has no
+/// `hung`, because it can hand nothing over: it only measures its log directories, while they are in use.
 pub(super) fn start(
     node: &NodeHandle,
     disk: &SharedDisk,
-    hung: &HungDirs,
+    hung: Option<&HungDirs>,
     probed: &ProbedDirs,
     system: &tokio::runtime::Handle,
 ) -> Vec<TaskGuard<()>> {
@@ -46,14 +47,15 @@ pub(super) fn start(
     if limit.is_zero() || is_planted(Bug::HungDiskLeads) {
         return Vec::new();
     }
-    let dirs = node.config.log_dirs.iter().chain([&node.config.metadata_log_dir]);
+    meter::serve(&*node.mesh, probed);
+    let dirs = node.config.log_dirs.iter().chain(hung.map(|_| &node.config.metadata_log_dir));
     let dirs: BTreeSet<_> = dirs.map(PathBuf::from).collect();
     let _entered = system.enter();
     let spawn = |dir| {
         TaskGuard::spawn(monitor(
             node.clone(),
             disk.clone(),
-            hung.clone(),
+            hung.cloned(),
             probed.clone(),
             dir,
             limit,
@@ -65,7 +67,7 @@ pub(super) fn start(
 async fn monitor(
     node: NodeHandle,
     disk: SharedDisk,
-    hung: HungDirs,
+    hung: Option<HungDirs>,
     probed: ProbedDirs,
     dir: PathBuf,
     limit: Duration,
@@ -75,16 +77,14 @@ async fn monitor(
     let holds_metadata = dir == Path::new(&node.config.metadata_log_dir);
     let is_in_use = || holds_metadata || !is_offline();
     let log_dir = node.logs.directories().find(|one| one.path() == dir).cloned();
-    let mut meter = log_dir.map(|dir| Meter {
-        dir,
-        probed,
-        probes: Probes::default(),
-        bytes: 0,
-        at: node.clock.monotonic(),
-    });
+    let mut meter = log_dir.map(|dir| Meter::new(dir, probed, node.clock.monotonic()));
+    let end_hang = || hung.as_ref().is_some_and(|all| all.send_if_modified(|all| all.remove(&dir)));
     while is_in_use() {
         let interval = meter.as_ref().map_or(Duration::MAX, Meter::interval);
         node.clock.sleep(interval.min(limit / PROBES_PER_TIMEOUT)).await;
+        if hung.is_none() && meter.as_ref().is_none_or(Meter::is_at_rest) {
+            continue;
+        }
         // A probe that fails has not hung. The logs handle full and failed disks when their own writes fail.
         let (disk, path) = (disk.clone(), dir.join(PROBE_FILE));
         let mut probe = Box::pin(node.blocking.run_timed(&node.clock, move || probe(&disk, &path)));
@@ -96,6 +96,10 @@ async fn monitor(
                 Err(_) => {}
             }
             is_late = true;
+            if let Some(meter) = &mut meter {
+                meter.record_late(limit);
+            }
+            let Some(hung) = &hung else { continue };
             if hung.send_if_modified(|hung| hung.insert(dir.clone())) {
                 tracing::error!(
                     dir = %dir.display(),
@@ -109,44 +113,13 @@ async fn monitor(
             }
         };
         if let Some(meter) = &mut meter {
-            meter.record(time, node.clock.monotonic());
+            meter.record(&node, time).await;
         }
-        if !is_late && hung.send_if_modified(|hung| hung.remove(&dir)) {
+        if !is_late && end_hang() {
             tracing::info!(dir = %dir.display(), "directory completes writes again");
         }
     }
-    hung.send_if_modified(|hung| hung.remove(&dir));
-}
-
-/// Combines the probes of a log directory with its load, and publishes their summary.
-struct Meter {
-    dir: Arc<DirState>,
-    probed: ProbedDirs,
-    probes: Probes,
-    /// The directory's total of appended and read bytes at the time `at`.
-    bytes: u64,
-    at: Duration,
-}
-
-impl Meter {
-    fn interval(&self) -> Duration {
-        if self.probes.is_idle() { IDLE_INTERVAL } else { INTERVAL }
-    }
-
-    fn record(&mut self, time: Option<Duration>, now: Duration) {
-        let bytes = self.dir.appended_bytes() + self.dir.cold_read_bytes();
-        let seconds = now.saturating_sub(self.at).as_secs_f64();
-        self.probes.add(Probe {
-            time: time.filter(|_| !self.dir.is_offline()),
-            bytes_per_second: (bytes.saturating_sub(self.bytes) as f64 / seconds) as u64,
-            is_full: self.dir.take_rejected_copy(),
-        });
-        (self.bytes, self.at) = (bytes, now);
-        let report = self.probes.report(self.dir.id());
-        self.probed.send_modify(|all| {
-            all.insert(report.directory, report);
-        });
-    }
+    end_hang();
 }
 
 fn probe(disk: &SharedDisk, path: &Path) -> io::Result<()> {

@@ -274,7 +274,7 @@ impl Start {
     }
 }
 
-/// Starts the tasks that a node with peers needs.
+/// Starts the probes of the disks, and the tasks that a node with peers needs.
 fn monitors(
     source: &MeshSource,
     cluster: Option<ClusterMesh>,
@@ -283,16 +283,17 @@ fn monitors(
     disk: &SharedDisk,
     system: &tokio::runtime::Handle,
 ) -> Vec<TaskGuard<()>> {
-    if matches!(source, MeshSource::Alone) {
-        return Vec::new();
-    }
+    let has_peers = !matches!(source, MeshSource::Alone);
     let watchdogs = super::disk_watchdog::start(
         &tree.handle,
         disk,
-        &health.hung_dirs,
+        has_peers.then_some(&health.hung_dirs),
         &health.probed_dirs,
         system,
     );
+    if !has_peers {
+        return watchdogs;
+    }
     let reporter = TaskGuard::spawn(health.clone().report(tree.status.clone()));
     let node = &tree.handle;
     let joining = super::health::joining::monitor(

@@ -63,23 +63,28 @@ pub(super) fn describe(gateway: &GatewayState, request: &RawTaggedField) -> Opti
     Some(RawTaggedField { tag: tags::NODE_PROBLEMS, value: json.to_string().into() })
 }
 
-/// Clients show an impaired disk like a stall.
+/// Clients show a slow or full disk like a stall.
 fn of_disks(gateway: &GatewayState) -> Vec<Value> {
     let (node, image) = (&gateway.node, gateway.node.image.get());
     let mut problems = Vec::new();
     for dir in node.logs.directories() {
-        let Some(impairment) = impaired_disks::of_directory(&image, node.node_id, dir.id()) else {
-            continue;
-        };
-        let (cause, remedy) = match impairment {
-            Impairment::Slow => (
+        let impairment = impaired_disks::of_directory(&image, node.node_id, dir.id());
+        let slowness = dir.slowness();
+        let (cause, remedy) = match (impairment, slowness.as_deref()) {
+            (None, None) => continue,
+            (None, Some(evidence)) => (
+                evidence,
+                "Writes wait for it. Repair the disk, give the volume more bandwidth or IOPS, or reduce the load."
+                    .to_owned(),
+            ),
+            (Some(Impairment::Slow), _) => (
                 "syncs have taken far longer than on the other nodes",
                 format!(
                     "Its replicas leave each ISR that has enough other members. Repair the disk; they return when \
                      it has been fast for 30 s. `{ISOLATION_ENABLE}=false` makes writes wait for them."
                 ),
             ),
-            Impairment::Full => (
+            (Some(Impairment::Full), _) => (
                 "followers have had no space for records",
                 "Its replicas leave each ISR that has enough other members. Writes with acks=all to its other \
                  partitions fail. Free some space; the replicas return about 10 s later."
@@ -89,7 +94,7 @@ fn of_disks(gateway: &GatewayState) -> Vec<Value> {
         // The signature is unique, so that clients merge no two disks into one problem.
         let signature = format!(
             "has a {} disk at {} (id {})",
-            impairment.name(),
+            impairment.unwrap_or(Impairment::Slow).name(),
             dir.path().display(),
             dir.id()
         );
