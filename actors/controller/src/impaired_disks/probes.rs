@@ -25,6 +25,11 @@ const TIME_PER_MEGABYTE: Duration = Duration::from_millis(25);
 const IDLE_LIMIT: Duration = Duration::from_millis(200);
 const BUSY_LIMIT: Duration = Duration::from_secs(5);
 
+/// The longest probe that a load explains.
+fn time_limit(megabytes_per_second: f64) -> Duration {
+    TIME_PER_MEGABYTE.mul_f64(megabytes_per_second).clamp(IDLE_LIMIT, BUSY_LIMIT)
+}
+
 /// What a broker reports about its disks in a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskReports {
@@ -96,9 +101,14 @@ pub struct Probes(VecDeque<Probe>);
 
 impl Probes {
     /// Adds a probe. It counts once for each started second, so that a slower disk does not take longer to detect, but
-    /// never for more than half of the window.
+    /// never for more than half of the window. It counts twice as fast if the disk has work, but too little to explain
+    /// the delay, because a write can need several such syncs.
     pub fn add(&mut self, probe: Probe) {
-        let seconds = probe.time.map_or(0, |time| time.as_secs());
+        let time = probe.time.unwrap_or_default();
+        let peak =
+            self.0.iter().map(|one| one.bytes_per_second).fold(probe.bytes_per_second, u64::max);
+        let is_urgent = peak > 0 && time >= time_limit(peak as f64 / 1e6);
+        let seconds = if is_urgent { time * 2 } else { time }.as_secs();
         for _ in (0..=seconds).take(WINDOW / 2) {
             self.0.push_front(probe);
         }
@@ -122,7 +132,7 @@ impl Probes {
         let total: f64 = self.0.iter().map(|one| one.bytes_per_second as f64).sum();
         let load = total / self.0.len() as f64 / 1e6;
         let own = format!("a sync of one byte takes {} ms at {load:.1} MB/s", median.as_millis());
-        if median >= TIME_PER_MEGABYTE.mul_f64(load).clamp(IDLE_LIMIT, BUSY_LIMIT) {
+        if median >= time_limit(load) {
             return Some(own);
         }
         let speed = self.speed()?;
@@ -203,6 +213,14 @@ mod tests {
         assert!(!speed(&[100], 50).is_slow(&[]));
         let marginal = speed(&[20], 50);
         assert!(!marginal.is_slow(&peers) && !marginal.is_well(&peers));
+    }
+
+    #[test]
+    fn two_long_probes_suffice_only_under_a_light_load() {
+        for (load, is_slow) in [(0, false), (1, true), (110, false)] {
+            let own = speed(&[1, 1, 1, 1, 1, 1, 1_500, 1_500], load);
+            assert_eq!(own.is_slow(&[speed(&[1], load); 2]), is_slow, "{load}");
+        }
     }
 
     #[test]
