@@ -87,7 +87,8 @@ pub(super) struct Marker {
 
 impl Marker {
     pub(super) fn find<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Self> {
-        sources(error)
+        std::iter::once(error)
+            .chain(sources(error))
             .filter_map(|source| source.downcast_ref::<Self>())
             .min_by_key(|marker| marker.hint != RetryHint::Never)
     }
