@@ -36,6 +36,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
 
 use definition::Definition;
+use field::{FieldKey, Shape};
 pub use key::{ConfigKey, KeyType};
 pub use password::Password;
 
@@ -88,12 +89,34 @@ impl std::error::Error for ConfigError {}
 
 /// Returns the keys of a configuration struct.
 pub fn definition<C: Config>() -> Vec<ConfigKey> {
-    Definition::of::<C>().into_keys()
+    keys_of(Definition::of::<C>(), deserialize_boxed::<C>)
+}
+
+fn keys_of(
+    definition: Definition,
+    deserialize: fn(&mut Entries<'_>) -> Deserialized,
+) -> Vec<ConfigKey> {
+    let keys = definition.fields.into_iter().map(|FieldKey { serde_name, mut key, shape }| {
+        let accepts = |value: Json| {
+            let mut entries = Entries::new(vec![(&serde_name, value)]);
+            deserialize(&mut entries).is_ok() || !entries.value_rejected
+        };
+        // A field that parses the text itself may have another syntax.
+        key.is_duration = matches!(shape, Shape::Duration)
+            && accepts(serde_json::json!({"secs": 1, "nanos": 0}))
+            && !accepts("1".into());
+        key
+    });
+    keys.collect()
 }
 
 /// Validates properties by the definitions of their keys alone. Unknown keys are ignored.
 pub fn check(keys: &[ConfigKey], properties: &Properties) -> Vec<ConfigError> {
-    keys.iter().filter_map(|key| key.read(properties).err()).collect()
+    let errors = keys.iter().filter_map(|key| match key.read(properties) {
+        Ok(Some(text)) if key.is_duration => field::duration(key, &text, properties).err(),
+        read => read.err(),
+    });
+    errors.collect()
 }
 
 /// Parses properties as Kafka does: values are trimmed, booleans and enum values are case-insensitive, and lists are

@@ -26,10 +26,6 @@ impl Definition {
         Self::new(SchemaGenerator::into_root_schema_for::<C>, &names)
     }
 
-    pub(super) fn into_keys(self) -> Vec<ConfigKey> {
-        self.fields.into_iter().map(|field| field.key).collect()
-    }
-
     fn new(generate: fn(SchemaGenerator) -> Schema, names: &[(&str, u64)]) -> Self {
         let settings = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
         let schema = generate(settings.into_generator()).to_value();

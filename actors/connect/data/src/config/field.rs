@@ -38,14 +38,7 @@ impl FieldKey {
         match (&self.shape, self.key.read(properties)?) {
             (Shape::Plain, value) | (Shape::Duration, value @ None) => Ok(value),
             (_, Some(text)) if accepts(&text) => Ok(Some(text)),
-            (Shape::Duration, Some(text)) => {
-                match text.as_str().and_then(|text| self.duration(text)) {
-                    Some(duration) => Ok(Some(json!(duration))),
-                    None => Err(rejected(
-                        "expected a duration with a unit, such as 500ms, 30s or 1h 30m",
-                    )),
-                }
-            }
+            (Shape::Duration, Some(text)) => duration(&self.key, &text, properties).map(Some),
             (Shape::Map { .. }, Some(_)) => {
                 Err(rejected(&format!("expected a key {prefix}NAME for each entry")))
             }
@@ -60,10 +53,17 @@ impl FieldKey {
             }
         }
     }
+}
 
-    /// A number needs a unit, unless the key ends with `.ms` as Kafka's do.
-    fn duration(&self, text: &str) -> Option<Duration> {
-        let millis = text.parse().ok().filter(|_| self.key.name.ends_with(".ms"));
-        millis.map(Duration::from_millis).or_else(|| humantime::parse_duration(text).ok())
-    }
+/// A number needs a unit, unless the key ends with `.ms` as Kafka's do.
+pub(super) fn duration(
+    key: &ConfigKey,
+    text: &Json,
+    properties: &Properties,
+) -> Result<Json, ConfigError> {
+    let text = text.as_str().unwrap_or_default();
+    let millis = text.parse().ok().filter(|_| key.name.ends_with(".ms"));
+    let parsed = millis.map(Duration::from_millis).or_else(|| humantime::parse_duration(text).ok());
+    let expected = "expected a duration with a unit, such as 500ms, 30s or 1h 30m";
+    parsed.map(|duration| json!(duration)).ok_or_else(|| key.rejected(properties, &expected))
 }

@@ -70,6 +70,9 @@ pub struct ConfigKey {
     /// Whether an empty string or list is rejected: `#[schemars(length(min = 1))]`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub non_empty: bool,
+    /// Whether the value is a duration, so that a worker without the plugin can check it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_duration: bool,
 }
 
 impl ConfigKey {
@@ -87,6 +90,7 @@ impl ConfigKey {
             aliases: Vec::new(),
             item_kind: None,
             non_empty: false,
+            is_duration: false,
         }
     }
 

@@ -234,6 +234,10 @@ fn durations_have_units_and_maps_have_a_key_for_each_entry() {
 
     let keys = config::definition::<Composite>();
     assert_eq!(config::check(&keys, &properties(&given)), []);
+    let published: Vec<config::ConfigKey> =
+        serde_json::from_value(serde_json::json!(keys)).unwrap();
+    let bare = properties(&[("timeout", "60")]);
+    assert_eq!(config::check(&published, &bare), config::parse::<Composite>(&bare).unwrap_err());
     assert_eq!(keys[1].default.as_deref(), Some("0s"));
     assert!(keys[2].covers("weights.a") && keys[3].kind == KeyType::Password);
     for (key, value, expected) in [
