@@ -16,6 +16,7 @@ use odeon_tests::cluster::{ClusterBuilder, TestCluster};
 use serde_json::{Value, json};
 
 mod connectors;
+mod polling;
 mod process;
 
 use connectors::{INPUTS, TOPIC, World};
@@ -73,7 +74,8 @@ impl Simulation {
     async fn start_worker(&mut self) {
         self.started += 1;
         let name = format!("w{}", self.started);
-        self.workers.push(Process::start(&name, &self.cluster, &self.world).await);
+        let plugins = |mode| connectors::plugins(&self.world, &name, mode);
+        self.workers.push(Process::start(&name, &self.cluster, plugins).await);
     }
 
     async fn sleep_ms(&self, at_least: u64, at_most: u64) {

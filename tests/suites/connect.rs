@@ -17,6 +17,7 @@ use tempfile::TempDir;
 mod actors;
 mod cluster;
 mod gaps;
+mod http_api;
 mod idle;
 mod latest;
 mod processes;

@@ -1,14 +1,21 @@
 //! Why a run of a task ended.
 
-use odeon_client::{ClientError, ErrorCode};
+use std::time::Duration;
+
+use odeon_client::{ClientError, ErrorCode, RetryHint};
 use odeon_connect_data::{ConfigError, Misfit};
 
+use crate::access::secrets::Secrets;
 use crate::api::ConnectError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// The connector returned a retriable error, or a call into it timed out.
+    /// The connector returned a retriable error.
     Connector,
+    /// A call into the connector timed out.
+    Timeout,
+    /// The sink has rejected a batch, and is opened again to find the bad record.
+    Search,
     /// The connector panicked, or its actor ended.
     Crash,
     /// The cluster is unavailable, or the task was fenced.
@@ -25,12 +32,31 @@ pub(crate) struct Failure {
     pub(crate) message: String,
     /// Set if the connector returned the error of `to_serde`.
     pub(crate) misfit: Option<Misfit>,
+    pub(crate) hint: Option<RetryHint>,
 }
 
 impl Failure {
     pub(crate) fn new(cause: Cause, message: impl Into<String>) -> Self {
         let message = message.into();
-        Self { cause, message, misfit: None }
+        Self { cause, message, misfit: None, hint: None }
+    }
+
+    /// Whether the connector blames one of the call's records.
+    pub(crate) fn is_rejection(&self) -> bool {
+        self.hint.map_or(self.misfit.is_some(), |hint| hint == RetryHint::Never)
+    }
+
+    /// The delay that replaces the backoff.
+    pub(crate) fn delay(&self) -> Option<Duration> {
+        if let Some(RetryHint::After(delay)) = self.hint { Some(delay) } else { None }
+    }
+
+    pub(crate) fn give_up(&mut self, after: &str) {
+        *self = Self::fatal(format!("{} (gave up after {after})", self.message));
+    }
+
+    pub(crate) fn masked(self, secrets: &Secrets) -> Self {
+        Self { message: secrets.mask(&self.message), ..self }
     }
 
     pub(crate) fn crash(message: impl Into<String>) -> Self {
@@ -50,7 +76,11 @@ impl Failure {
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
         let cause = if error.is_fatal() { Cause::Fatal } else { Cause::Connector };
-        Self { misfit: error.misfit, ..Self::new(cause, error.to_string()) }
+        Self {
+            misfit: error.misfit,
+            hint: error.retry_hint(),
+            ..Self::new(cause, error.to_string())
+        }
     }
 }
 

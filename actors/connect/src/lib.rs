@@ -68,7 +68,7 @@ pub use config::parse_credentials;
 pub use config::{NODE_KEY_PREFIX, WorkerConfig};
 pub use host::Host;
 pub use limits::MAX_REQUEST_BYTES;
-pub use odeon_client::TopicPartition;
+pub use odeon_client::{Reject, RetryAfter, RetryHint, TopicPartition};
 pub use odeon_connect_data as data;
 pub use odeon_connect_data::{ConfigError, Data, Password, Properties, Record, Schema, Value};
 pub use odeon_formats::client::Transport as RegistryTransport;

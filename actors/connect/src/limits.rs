@@ -15,7 +15,9 @@ pub(crate) const MAX_TASKS_PER_WORKER: usize = 1_000;
 pub(crate) const MAX_TRANSFORMS: usize = 100;
 /// The most topics that are remembered as used by one connector.
 pub(crate) const MAX_TRACKED_TOPICS: usize = 10_000;
-/// The most values that one sink pins.
+/// The most values of all kinds that are pinned for one sink.
+pub(crate) const MAX_ALL_PINS: usize = 10 * MAX_PINS;
+/// The most values of one kind that a sink pins.
 pub(crate) const MAX_PINS: usize = 10_000;
 /// The longest error in a task's status, in bytes.
 pub(crate) const MAX_ERROR_BYTES: usize = 4_000;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use odeon_connect_data::config::{self, ConfigKey};
@@ -22,6 +23,8 @@ mod catalog;
 mod finite;
 mod function;
 mod mailbox;
+mod polling;
+mod position;
 mod typed;
 
 pub(crate) use catalog::{Catalog, PluginInfo, PluginKind};
@@ -66,6 +69,12 @@ pub(crate) struct Connector {
     is_exactly_once: bool,
     pub(crate) is_plain_json: bool,
     pub(crate) accepts_signals: bool,
+    /// Whether this is a sink function, which buffers nothing and can be called again after an error.
+    pub(crate) is_function: bool,
+    pub(crate) max_batch: usize,
+    /// The default of `poll.interval.ms`, if the worker reads that key for this source.
+    poll_interval: Option<Duration>,
+    pub(crate) polls_until_empty: bool,
     pub(crate) keys: fn() -> Vec<ConfigKey>,
     /// The doc comment of the configuration struct.
     documentation: fn() -> String,
@@ -94,6 +103,10 @@ impl Connector {
             is_exactly_once: is_source,
             is_plain_json: false,
             accepts_signals: false,
+            is_function: false,
+            max_batch: usize::MAX,
+            poll_interval: None,
+            polls_until_empty: false,
             keys: config::definition::<C>,
             documentation: documentation::<C>,
             validate: |properties, _| config::parse::<C>(properties).map(drop),
@@ -229,6 +242,16 @@ impl Plugin {
         self
     }
 
+    /// Sets the most records in one call of a sink, whatever `consumer.override.max.poll.records` allows. If each
+    /// call of a sink function is one request, an error repeats nothing that the target has accepted.
+    #[must_use]
+    pub fn max_batch(mut self, records: usize) -> Self {
+        if let Implementation::Connector(connector) = &mut self.0 {
+            connector.max_batch = records.max(1);
+        }
+        self
+    }
+
     /// Keeps a connector's tasks on one host: see [`Source::HOST_BOUND`].
     #[must_use]
     pub fn host_bound(mut self) -> Self {
@@ -254,7 +277,7 @@ impl Plugin {
     }
 
     /// Makes a connector's tasks crash whenever `should_crash` returns true. It runs before and after each call
-    /// into the connector. `odeon_testing::ConnectorTest` is built on this.
+    /// into the connector. `odeon_testing::ConnectorTest` is built on this. The default poll interval becomes zero.
     #[must_use]
     pub fn inject_crashes(
         mut self,
@@ -268,6 +291,7 @@ impl Plugin {
             });
         }
         if let Implementation::Connector(connector) = &mut self.0 {
+            connector.poll_interval = connector.poll_interval.and(Some(Duration::ZERO));
             match &mut connector.role {
                 Role::Source(start) => wrap(start, Arc::new(should_crash)),
                 Role::Sink(start) => wrap(start, Arc::new(should_crash)),

@@ -1,34 +1,25 @@
-//! One task of a connector on its worker.
+//! ConnectorWorker: one task of a connector on its worker.
 //!
-//! | module | what |
-//! |---|---|
-//! | `actor` | `ConnectorWorker`, which runs the task and is restarted when it fails |
-//! | `health` | the task's state, and whether a failure restarts it |
-//! | `run` | what both directions need: configuration, client, deadlines |
-//! | `source`, `sink` | the Kafka side: transactions, the consumer group, commits |
-//! | `batch_limit` | how many records a sink gets at a time |
-//! | `sink_requests` | a sink's requests to inspect a log or to pin a value |
-//! | `set_aside` | the partitions that a sink cannot write |
-//! | `gaps`, `coverage` | the records that a sink has missed |
-//! | `destinations` | the records of a source that their topics cannot take |
-//! | `snapshots` | where a source's latest full snapshots start |
-//! | `notes` | stored reports and topic ids |
-//! | `signals` | requests to a running source |
-//! | `thread`, `source_thread`, `sink_thread` | the plugin side, on a thread of its own |
-//! | `pipeline`, `bad_records` | converters and transforms; `errors.*` |
-//! | `undecodable` | the search for the record that a sink could not decode |
+//! - **Supervised by** `Tasks`. A restart opens the connector again at its last commit, after a backoff.
+//! - **Owns** the task's status and its run: the loop in `source` or `sink`, with a Kafka client and the connector's
+//!   thread. Records pass between those two directly, and the actor runs no plugin code.
+//! - **Receives** its run's progress, problems and failure.
+//! - **Publishes** the status in a [`Task`], which `Membership` reads.
+//!
+//! The pure decisions are in `state` (the status and restarts), `policy` (a sink's failures) and `coverage` (missed
+//! records). The loops' helpers get their configuration and client from `run`, and import neither a loop nor the actor.
 
 mod actor;
 mod bad_records;
-mod batch_limit;
 mod coverage;
 mod destinations;
 mod gaps;
-mod health;
+mod handle;
+mod message;
 mod notes;
 mod pipeline;
+mod policy;
 mod run;
-mod set_aside;
 mod signals;
 mod sink;
 mod sink_requests;
@@ -36,10 +27,11 @@ mod sink_thread;
 mod snapshots;
 mod source;
 mod source_thread;
+mod state;
 mod subscription;
 mod thread;
-mod undecodable;
 
-pub(crate) use actor::Task;
+pub(crate) use actor::child_spec;
+pub(crate) use handle::Task;
 pub(crate) use notes::Note;
-pub(crate) use pipeline::{Pipeline, check_plugins};
+pub(crate) use pipeline::check_plugins;

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use odeon_client::ClientConfig;
-use odeon_connect::{Host, Worker, WorkerConfig};
+use odeon_connect::{Host, Plugin, Worker, WorkerConfig};
 use odeon_kernel::supervisor::{RootSupervisor, Supervisor, SupervisorOptions};
 use odeon_kernel::{Blocking, SharedClock, watch};
 use odeon_tests::cluster::TestCluster;
 
-use super::connectors::{self, World};
 use crate::client_machine::{Machine, Mode};
 
 pub struct Process {
@@ -19,9 +18,13 @@ pub struct Process {
 }
 
 impl Process {
-    pub async fn start(name: &str, cluster: &TestCluster, world: &Arc<World>) -> Self {
+    pub async fn start(
+        name: &str,
+        cluster: &TestCluster,
+        plugins: impl FnOnce(watch::Receiver<Mode>) -> Vec<Plugin>,
+    ) -> Self {
         let (sender, mode) = watch::channel(Mode::Up);
-        let plugins = connectors::plugins(world, name, mode.clone());
+        let plugins = plugins(mode.clone());
         let machine = Machine {
             is_control: |client_id, _| client_id == "connect-control",
             ..Machine::new(name, cluster, mode)

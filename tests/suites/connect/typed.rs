@@ -9,7 +9,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use super::*;
 
 /// Creates a connector without naming a converter.
-async fn create(bench: &Bench, name: &str, config: Value) {
+pub(super) async fn create(bench: &Bench, name: &str, config: Value) {
     let response = bench.api.send("PUT", &format!("/connectors/{name}/config"), config).await;
     assert_eq!(response.status, 201, "{}", response.body);
 }

@@ -44,6 +44,8 @@ pub struct TaskContext {
     skipped_topic: Arc<Mutex<Option<Arc<str>>>>,
     sink_state: Arc<Mutex<topics::SinkState>>,
     obstacles: Arc<Mutex<Obstacles>>,
+    /// See [`Plugin::position_depends_on`](crate::Plugin::position_depends_on).
+    pub(crate) position_keys: Vec<String>,
 }
 
 impl TaskContext {
@@ -67,6 +69,7 @@ impl TaskContext {
             skipped_topic: Arc::default(),
             sink_state: Arc::default(),
             obstacles: Arc::default(),
+            position_keys: Vec::new(),
         }
     }
 

@@ -141,6 +141,11 @@ pub fn of_sink(connector: &str) -> Option<&str> {
     connector.strip_prefix("copy-")?.strip_suffix("-sink")
 }
 
+/// The name of a copy's source connector.
+pub fn source_name(copy: &str) -> String {
+    format!("copy-{copy}-source")
+}
+
 /// The name of the copy whose source is this connector.
 pub fn of_source(connector: &str) -> Option<&str> {
     connector.strip_prefix("copy-")?.strip_suffix("-source")

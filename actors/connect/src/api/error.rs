@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use odeon_client::RetryHint;
 use odeon_connect_data::Misfit;
 
 /// The result of a call into a connector.
@@ -12,14 +13,18 @@ pub type Result<T, E = ConnectError> = std::result::Result<T, E>;
 /// `?` converts any standard error into a retriable one. [`ConnectError::boxed`] converts a boxed error, an
 /// `anyhow::Error` or a string.
 ///
-/// A problem with a single record is not an error of the call:
-/// see [`SinkRecord::reject`](crate::SinkRecord::reject) and [`SourceBatch::reject`](crate::SourceBatch::reject).
-/// If a sink's `put` returns the error of [`to_serde`](crate::Data::to_serde), the worker finds the bad record.
+/// A [`RetryAfter`](crate::RetryAfter) sets the delay of the retry: `Err(RetryAfter::new(delay, reason).into())`.
+///
+/// If a sink function or a sink's `put` returns a [`Reject`](crate::Reject) or the error of
+/// [`to_serde`](crate::Data::to_serde), the worker finds the bad record by delivering smaller batches. A connector that
+/// knows the record calls [`SinkRecord::reject`](crate::SinkRecord::reject) or
+/// [`SourceBatch::reject`](crate::SourceBatch::reject) instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConnectError {
     message: String,
     is_fatal: bool,
     cause: Option<DatabaseCause>,
+    hint: Option<RetryHint>,
     pub(crate) misfit: Option<Misfit>,
 }
 
@@ -43,9 +48,15 @@ impl DatabaseCause {
 }
 
 impl ConnectError {
-    /// An error that may pass. The task restarts with backoff from its last committed position.
+    /// An error that may pass. The worker retries with backoff.
     pub fn retriable(message: impl fmt::Display) -> Self {
-        Self { message: message.to_string(), is_fatal: false, cause: None, misfit: None }
+        Self {
+            message: message.to_string(),
+            is_fatal: false,
+            cause: None,
+            hint: None,
+            misfit: None,
+        }
     }
 
     /// An error that needs an operator. The task stays `FAILED` until it is restarted or reconfigured.
@@ -63,6 +74,11 @@ impl ConnectError {
     /// Whether the task stays failed.
     pub fn is_fatal(&self) -> bool {
         self.is_fatal
+    }
+
+    /// Whether the error is or wraps a [`Reject`](crate::Reject) or a [`RetryAfter`](crate::RetryAfter).
+    pub fn retry_hint(&self) -> Option<RetryHint> {
+        self.hint
     }
 
     /// Attaches the cause by which callers decide.
@@ -90,7 +106,7 @@ impl ConnectError {
     #[doc(hidden)]
     pub fn in_context(&self, context: impl fmt::Display) -> Self {
         let message = format!("{context}: {self}");
-        Self { message, is_fatal: self.is_fatal, cause: self.cause, misfit: None }
+        Self { message, misfit: None, ..*self }
     }
 
     /// Makes the error retriable. It keeps its cause.
@@ -117,7 +133,8 @@ impl<E: std::error::Error> From<E> for ConnectError {
                 message = format!("{message}: {cause}");
             }
         }
-        Self { misfit: Misfit::find(&error), ..Self::retriable(message) }
+        let hint = error.source().and_then(RetryHint::of);
+        Self { hint, misfit: Misfit::find(&error), ..Self::retriable(message) }
     }
 }
 

@@ -30,6 +30,7 @@ fn plugin(class: &str) -> PluginInfo {
         is_host_bound: false,
         is_exactly_once: true,
         accepts_signals: false,
+        is_plain_json: false,
     }
 }
 

@@ -42,6 +42,8 @@ pub(crate) struct PluginInfo {
     pub(crate) is_exactly_once: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) accepts_signals: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_plain_json: bool,
 }
 
 impl PluginInfo {
@@ -70,6 +72,7 @@ impl PluginInfo {
             is_host_bound: false,
             is_exactly_once: false,
             accepts_signals: false,
+            is_plain_json: plugin.is_plain_json(),
         };
         match &plugin.0 {
             Implementation::Connector(one) => Self {
@@ -77,7 +80,8 @@ impl PluginInfo {
                 is_host_bound: one.is_host_bound,
                 is_exactly_once: one.is_exactly_once,
                 accepts_signals: one.accepts_signals,
-                ..plain(&aliases(one), &(one.documentation)(), (one.keys)())
+                keys: (one.keys)().into_iter().chain(one.interval_key()).collect(),
+                ..plain(&aliases(one), &(one.documentation)(), Vec::new())
             },
             Implementation::Converter(one) => plain(one.aliases(), one.documentation(), one.keys()),
             Implementation::RegistryConverter(one) => {

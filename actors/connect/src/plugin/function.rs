@@ -1,9 +1,10 @@
 //! Connectors that are one async function.
 //!
 //! Rust cannot require that the future of an async closure is `Send`, so each runs as a local task of the connector's
-//! thread. An error ends that task, and with it a position that the function has changed.
+//! thread. A source's error ends that task, and with it a position that the function has changed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_connect_data::{Config, Record, config};
 use odeon_kernel::task::catch_panic;
@@ -12,7 +13,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::typed::{FromRecord, ToRecord, check_plain, partition, read_position, write_position};
+use super::position::{Settings, partition, read_position, write_position};
+use super::typed::{FromRecord, ToRecord, check_plain};
 use super::{Connector, Implementation, Mailbox, Plugin, Role, Start, parse};
 use crate::api::{Result, SinkMessage, SourceBatch, SourceMessage, TaskContext};
 use crate::failure::Failure;
@@ -31,7 +33,7 @@ impl Plugin {
     /// The position starts at its default, and commits in one transaction with the returned records. A function that
     /// reads from its position therefore delivers each record exactly once. After an error, a panic or a timeout, it
     /// gets the last committed position. If it returns no records and keeps its position, the worker waits for up to
-    /// 100 ms before the next call.
+    /// 100 ms before the next call, unless it has a longer [poll interval](Self::poll_interval).
     ///
     /// ```
     /// let plugin = odeon_connect::Plugin::source_fn("Numbers", async |_: &(), last: &mut u64| {
@@ -59,6 +61,7 @@ impl Plugin {
                 config::parse::<Destination>(properties).into_iter().map(|to| to.topic).collect()
             },
             is_plain_json: true,
+            poll_interval: Some(Duration::ZERO),
             ..Connector::new::<C>(class, Role::Source(start))
         }))
     }
@@ -66,8 +69,10 @@ impl Plugin {
     /// A sink that is a function of its configuration and a batch of one partition's records, in order. It reads
     /// [plain JSON](Self::plain_json), and a record that does not fit `T` is a bad record.
     ///
-    /// The records must be durable when the function returns. After an error, a panic or a timeout, the records since
-    /// the last commit are delivered again (at-least-once).
+    /// The records must be durable when the function returns. After an error, a panic or a timeout, that call's
+    /// records are delivered again in smaller batches, and after a crash of the worker, those since the last commit
+    /// (at-least-once). A [`RetryAfter`](crate::RetryAfter) sets the delay. A record for which the function returns a
+    /// [`Reject`](crate::Reject) when it is alone in its batch is a bad record.
     ///
     /// ```
     /// let plugin = odeon_connect::Plugin::sink_fn("Printer", async |_: &(), numbers: Vec<u64>| {
@@ -85,7 +90,25 @@ impl Plugin {
         let start: Start<SinkMessage> = Arc::new(move |task, _| {
             Box::pin(std::future::ready(open_sink::<C, T, F>(&task, Arc::clone(&put))))
         });
-        Self::connector::<C>(class, Role::Sink(start)).plain_json()
+        let connector = Connector::new::<C>(class, Role::Sink(start));
+        Self(Implementation::Connector(Connector { is_function: true, ..connector })).plain_json()
+    }
+
+    /// Declares the settings that select what a [source function](Self::source_fn) reads, such as `url`. If one of
+    /// them changes, the task fails until the position is reset or confirmed. Other sources name their input in the
+    /// partition of a [`Position`](crate::Position) instead.
+    #[must_use]
+    pub fn position_depends_on(mut self, keys: &[&str]) -> Self {
+        if let Implementation::Connector(Connector { role: Role::Source(start), .. }) = &mut self.0
+        {
+            let inner = Arc::clone(start);
+            let keys = Vec::from_iter(keys.iter().map(ToString::to_string));
+            *start = Arc::new(move |mut task, parent| {
+                task.position_keys.extend_from_slice(&keys);
+                inner(task, parent)
+            });
+        }
+        self
     }
 }
 
@@ -103,7 +126,11 @@ where
         return Err(Failure::fatal("a source function has one position, so it needs tasks.max=1"));
     }
     let (config, empty) = (parse::<C>(task)?, Record::to(parse::<Destination>(task)?.topic));
-    let mut position = read_position::<P>(task.positions())?;
+    let settings = Settings::of(
+        task,
+        &[config::definition::<Destination>(), config::definition::<C>()].concat(),
+    )?;
+    let mut position = read_position::<P>(task.positions(), &settings)?;
     let mut last_offset = task.position(&partition()).cloned();
     Ok(spawn(move |mut messages: UnboundedReceiver<SourceMessage>| async move {
         while let Some(message) = messages.recv().await {
@@ -118,7 +145,7 @@ where
                     Err(error) => batch.reject(empty.clone(), error),
                 }
             }
-            let offset = write_position(&position)?;
+            let offset = write_position(&position, &settings)?;
             if last_offset.as_ref() != Some(&offset) {
                 batch.set_position(partition(), offset.clone());
                 last_offset = Some(offset);
@@ -158,10 +185,7 @@ where
                     }
                 }
             }
-            if !items.is_empty() {
-                (*put)(&config, items).await?;
-            }
-            reply.send(Ok(()));
+            reply.send(if items.is_empty() { Ok(()) } else { (*put)(&config, items).await });
         }
         Ok(())
     }))

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use odeon_client::RetryHint;
 use odeon_connect_data::Misfit;
 use odeon_kernel::supervisor::{HostedExit, HostedGuard, MessageCounter, spawn_hosted};
 use odeon_kernel::{Ambient, clock, watch};
@@ -122,6 +123,7 @@ fn failure_of(exit: HostedExit) -> Failure {
         Ok(reason) => Failure::crash(format!("the connector's actor stopped: {reason}")),
         Err(error) => match ConnectError::from_boxed(&*error) {
             Some(error) => error.into(),
+            None if RetryHint::of(&*error).is_some() => ConnectError::boxed(error).into(),
             None => match Misfit::find(&*error) {
                 Some(misfit) => {
                     Failure { misfit: Some(misfit), ..Failure::crash(error.to_string()) }

@@ -1,14 +1,10 @@
-//! The user's own types as the records and positions of a connector that is a function.
-
-use std::collections::BTreeSet;
+//! The user's own types as the records of a connector that is a function.
 
 use odeon_connect_data::{Data, DataError, Record, Value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value as Json, json};
 
 use super::finite::Finite;
-use crate::api::{ConnectError, Position, Result};
 
 /// A value with its record's key, for [`Plugin::source_fn`](crate::Plugin::source_fn) and
 /// [`Plugin::sink_fn`](crate::Plugin::sink_fn). In a `Keyed<Option<T>>`, the value `None` is a tombstone.
@@ -94,76 +90,11 @@ pub(super) fn check_plain(value: &Value) -> Result<(), DataError> {
     Ok(())
 }
 
-/// The only source partition of a source function.
-pub(super) fn partition() -> Json {
-    json!({"source": "function"})
-}
-
-/// Reads the committed position. Only a connector without any position starts at the default.
-pub(super) fn read_position<P: Serialize + DeserializeOwned + Default>(
-    stored: &[Position],
-) -> Result<P> {
-    let Some(first) = stored.first() else { return Ok(P::default()) };
-    let problem = match stored.iter().find(|position| position.partition == partition()) {
-        Some(own) => match decode_position::<P>(&own.offset) {
-            Ok(position) => return Ok(position),
-            Err(error) => format!("does not fit the source's type: {error}"),
-        },
-        None => format!(
-            "belongs to the partition {}, but a source function reads {}",
-            first.partition,
-            partition()
-        ),
-    };
-    Err(ConnectError::fatal(format!(
-        "the stored position {problem}; deploy the code that wrote it, or stop the connector and change its \
-         position with `odeon connector reset-offsets`"
-    )))
-}
-
-/// Decodes an offset, unless writing it back would drop a field.
-fn decode_position<P: Serialize + DeserializeOwned>(offset: &Json) -> Result<P> {
-    let stored = offset
-        .get("position")
-        .ok_or_else(|| ConnectError::fatal("it was not written by a source function"))?;
-    let position = P::deserialize(stored)?;
-    let kept = set_fields(&serde_json::to_value(&position)?, "");
-    match set_fields(stored, "").into_iter().find(|field| !kept.contains(field)) {
-        Some(field) => Err(ConnectError::fatal(format!("its field {field:?} would be lost"))),
-        None => Ok(position),
-    }
-}
-
-/// The paths of the fields that are not null. They have no indexes, because a set can change its order.
-fn set_fields(value: &Json, path: &str) -> BTreeSet<String> {
-    match value {
-        Json::Array(items) => items.iter().flat_map(|item| set_fields(item, path)).collect(),
-        Json::Object(fields) => fields
-            .iter()
-            .filter(|(_, value)| !value.is_null())
-            .flat_map(|(name, value)| {
-                let path = format!("{path}/{name}");
-                set_fields(value, &path).into_iter().chain([path])
-            })
-            .collect(),
-        _ => BTreeSet::new(),
-    }
-}
-
-/// Returns the offset that stores `position`. One that a restart could not read, such as NaN, is an error.
-pub(super) fn write_position<P: Serialize + DeserializeOwned>(position: &P) -> Result<Json> {
-    let invalid = |error: serde_json::Error| {
-        ConnectError::fatal(format!("the source's position cannot be stored as JSON: {error}"))
-    };
-    position.serialize(Finite).map_err(invalid)?;
-    let position = serde_json::to_value(position).map_err(invalid)?;
-    P::deserialize(&position).map_err(invalid)?;
-    Ok(json!({"position": position}))
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+
+    use serde_json::{Value as Json, json};
 
     use super::*;
 
@@ -177,20 +108,6 @@ mod tests {
     }
 
     #[test]
-    fn a_position_of_format_17_is_read_and_one_of_another_type_is_fatal() {
-        let fixture = r#"[{"partition":{"source":"function"},"offset":{"position":7}}]"#;
-        let mut stored: Vec<Position> = serde_json::from_str(fixture).unwrap();
-        assert_eq!(write_position(&7_u64).unwrap(), stored[0].offset);
-        assert_eq!(read_position::<u64>(&stored), Ok(7));
-        assert_eq!(read_position::<u64>(&[]), Ok(0));
-        assert!(read_position::<String>(&stored).unwrap_err().is_fatal());
-        stored[0].partition = json!({"file": "a"});
-        let error = read_position::<u64>(&stored).unwrap_err();
-        assert!(error.is_fatal() && error.to_string().contains(r#"partition {"file":"a"}"#));
-        assert!(write_position(&f64::NAN).unwrap_err().is_fatal());
-    }
-
-    #[test]
     fn json_with_a_schema_is_rejected_with_the_converter_that_reads_it() {
         let check = |schema: Json| {
             check_plain(
@@ -201,29 +118,6 @@ mod tests {
             assert!(check(schema).unwrap_err().message().contains("value.converter=JsonConverter"));
         }
         assert_eq!(check(json!("public")), Ok(()));
-    }
-
-    #[derive(Debug, PartialEq, Serialize, serde::Deserialize)]
-    struct Cursor {
-        at: Option<f32>,
-    }
-
-    #[test]
-    fn a_position_with_an_unknown_field_is_read_only_if_that_is_null() {
-        let read = |page: Json| {
-            decode_position::<Vec<Cursor>>(&json!({"position": [{"at": 1, "page": page}]}))
-        };
-        assert_eq!(read(Json::Null), Ok(vec![Cursor { at: Some(1.0) }]));
-        assert!(read(json!(2)).unwrap_err().to_string().contains("/page"));
-    }
-
-    #[test]
-    fn an_optional_number_in_a_record_or_a_position_must_be_finite() {
-        for at in [None, Some(1.5), Some(f32::NAN), Some(f32::INFINITY)] {
-            let (value, is_valid) = (vec![Cursor { at }], at.is_none_or(f32::is_finite));
-            assert_eq!(value.to_record(Record::to("t")).is_ok(), is_valid);
-            assert_eq!(write_position(&value).is_ok(), is_valid);
-        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ use super::plugins::Known;
 use crate::access::secrets::Secrets;
 use crate::api::{Report, TaskContext};
 use crate::config::ConnectorConfig;
+use crate::config::connector::{Direction, parts};
 use crate::config::validation::{Review, find, review};
 use crate::plugin::{PluginInfo, PluginKind};
 use crate::rights::Rights;
@@ -113,6 +114,9 @@ pub(super) async fn validate(
     let mut review = review(&properties, plugin, &plugins, &worker.config);
     let is_unresolved = |key: &str| unresolved.iter().any(|error| error.key == key);
     review.errors.retain(|error| !is_unresolved(&error.key));
+    if let Some(parsed) = review.config.as_ref().filter(|_| !plugin.is_plain_json) {
+        review.errors.extend(missing_converters(worker, rights, &plugins, config, parsed));
+    }
     // If another worker will run the connector, that worker's providers count, and its task reports what is wrong.
     let is_local = |class: &String| worker.catalog.infos().any(|info| info.class == *class);
     let runs_here = review.classes.iter().all(is_local) && !config.contains_key("odeon.host");
@@ -136,6 +140,48 @@ pub(super) async fn validate(
     Ok((plugin.clone(), review, secrets))
 }
 
+/// The error of a new sink whose default converter cannot read the plain JSON that a source writes to its topic.
+fn missing_converters(
+    worker: &Shared,
+    rights: &Rights,
+    plugins: &[&PluginInfo],
+    config: &Properties,
+    parsed: &ConnectorConfig,
+) -> Option<ConfigError> {
+    let Direction::Sink(sink) = &parsed.direction else { return None };
+    let value = parts(config, &worker.config)
+        .into_iter()
+        .find(|part| part.class_key == "value.converter")?;
+    let schemas = value.properties.get("schemas.enable");
+    let needs_envelope = value.class.ends_with("JsonConverter")
+        && schemas.is_none_or(|enabled| enabled.trim().eq_ignore_ascii_case("true"))
+        && !value.properties.contains_key("schema.content");
+    let needs_schema = needs_envelope || worker.catalog.mapping(&value.class).is_some();
+    let state = worker.state.borrow();
+    if !value.is_default || !needs_schema || state.has(&parsed.common.name) {
+        return None;
+    }
+    let sources = state.connectors.iter().filter(|(_, source)| {
+        source.sink_group.is_none()
+            && !source.config.contains_key("value.converter")
+            && plugins.iter().any(|info| info.is_plain_json && source.plugins.contains(&info.class))
+    });
+    let mut topics = sources.flat_map(|(name, source)| {
+        let named =
+            source.config.get("topic").filter(|_| !source.config.contains_key("transforms"));
+        state.topics.get(name).into_iter().flatten().chain(named)
+    });
+    let topic = topics.find(|topic| {
+        let matches = sink.pattern.as_ref().is_some_and(|pattern| pattern.matches(topic));
+        (matches || sink.keys.topics.contains(topic)) && rights.may_read(topic)
+    })?;
+    let message = format!(
+        "A source writes JSON without schemas to {topic}, which the default converters cannot read; set \
+         key.converter=StringConverter, value.converter=JsonConverter, value.converter.schemas.enable=false"
+    );
+    Some(ConfigError::new("value.converter", message))
+}
+
 /// Tools submit the stored configuration again and again, which must also succeed while the connector's server is down.
 fn is_stored(worker: &Shared, config: &Properties) -> bool {
     let stored = config.get("name").and_then(|name| super::connector(worker, name).ok());
@@ -150,7 +196,7 @@ async fn discover(worker: &Shared, config: &Properties) -> Result<(), Response> 
             && odeon_connect_data::unsupported(class).is_none()
             && !worker.catalog.infos().any(|info| info.matches(kinds, class))
     };
-    let parts = crate::config::connector::parts(config, &worker.config);
+    let parts = parts(config, &worker.config);
     let lacks_plugin = config
         .get("connector.class")
         .is_some_and(|class| is_missing(PluginKind::CONNECTORS, class))

@@ -1,250 +1,114 @@
-//! `ConnectorWorker`: the actor of one task.
-//!
-//! - Supervised by `Tasks`, which restarts it with backoff.
-//! - Owns the task's Kafka clients and the connector's thread.
-//! - Receives the outcome of its own run. It runs no plugin code.
+//! The effects of `ConnectorWorker`: it starts and stops runs, and publishes the task's status.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_kernel::supervisor::{
-    Backoff, ChildSpec, Fatal, MessageCounter, Restart, Shutdown, spawn_counted,
-};
+use odeon_kernel::locks::lock;
+use odeon_kernel::supervisor::{Backoff, ChildSpec, Fatal, MessageCounter, Restart, Shutdown};
 use odeon_kernel::task::catch_panic;
-use odeon_kernel::{Isolated, Stall, StallKind, TaskGuard, locks, watch};
+use odeon_kernel::{TaskGuard, watch};
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 
-use super::batch_limit::BatchLimit;
-use super::health::{Decision, Health};
-use super::run;
-use crate::api::Report;
-use crate::control::{ConnectorRecord, TaskId, TaskState, TaskStatus};
+use super::handle::Task;
+use super::message::Message;
+use super::run::{Link, Run};
+use super::state::{Decision, FIRST_BACKOFF};
+use super::{sink, source};
+use crate::config::connector::Direction;
 use crate::failure::Failure;
-use crate::limits::{MAX_TRACKED_TOPICS, STOP_TIMEOUT};
-use crate::shared::Shared;
+use crate::limits::STOP_TIMEOUT;
+use crate::plugin::Role;
 
-const FIRST_BACKOFF: Duration = Duration::from_millis(25);
-const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(30);
-/// A run of this length resets the backoff.
-const BACKOFF_RESET: Duration = Duration::from_secs(5);
+type Myself = ActorRef<Message>;
+type Outcome<T = ()> = Result<T, ActorProcessingErr>;
 
-static FAILING: StallKind = StallKind {
-    symptom: "cannot run a connector's task",
-    remedy: "Repair the cause. A task that has given up then needs `odeon connector restart`. Or stop the connector \
-             with `odeon connector stop`.",
-};
-
-static INCOMPLETE: StallKind = StallKind {
-    symptom: "runs a connector that cannot deliver all of its data",
-    remedy: "`odeon connector describe` lists each problem with its remedy.",
-};
-
-/// A task in one epoch: what its actor's incarnations share with each other and with `Membership`.
-pub(crate) struct Task {
-    pub(crate) id: TaskId,
-    pub(crate) epoch: i64,
-    pub(super) record: Arc<ConnectorRecord>,
-    pub(super) worker: Arc<Shared>,
-    progress: Mutex<Progress>,
-    /// What the connector reports through its `TaskContext`.
-    pub(super) report: Arc<Mutex<Report>>,
-    /// Notifies `Membership` that the state has changed.
-    notify: Box<dyn Fn() + Send + Sync>,
+/// The restarted actor waits for the rest of the backoff itself, because its length depends on the failure.
+pub(crate) fn child_spec(task: Arc<Task>) -> ChildSpec {
+    let spec = ChildSpec::new(task.actor_name(), Restart::Transient, move |parent| {
+        let actor = ConnectorWorker { task: Arc::clone(&task), records: MessageCounter::current() };
+        // The tree counts the task's records instead of its messages.
+        async { Ok(Actor::spawn_linked(None, actor, (), parent).await?) }
+    });
+    spec.backoff(Backoff::new(FIRST_BACKOFF, FIRST_BACKOFF)).shutdown(Shutdown::After(STOP_TIMEOUT))
 }
 
-pub(super) struct Progress {
-    pub(super) health: Health,
-    /// The records in a sink's `put`, and between its flushes. They outlast a run, which a timeout ends.
-    pub(super) put_limit: BatchLimit,
-    pub(super) flush_limit: BatchLimit,
-    /// Threads of earlier runs that may still be running.
-    pub(super) threads: Vec<Isolated>,
-    /// The topics used since `Membership` last collected them.
-    topics: BTreeSet<Arc<str>>,
-    /// Counts the task's records as its actor's messages.
-    pub(super) messages: MessageCounter,
-    stall: Stall,
-    problems: Stall,
-    /// The problems that the worker has found, in addition to those that the connector reports.
-    pub(super) found: Vec<String>,
+struct ConnectorWorker {
+    task: Arc<Task>,
+    records: MessageCounter,
 }
-
-impl Task {
-    pub(crate) fn new(
-        id: TaskId,
-        epoch: i64,
-        record: Arc<ConnectorRecord>,
-        worker: Arc<Shared>,
-        notify: impl Fn() + Send + Sync + 'static,
-    ) -> Arc<Self> {
-        let progress = Mutex::new(Progress {
-            health: Health::new(epoch),
-            put_limit: BatchLimit::FIRST_PUT,
-            flush_limit: BatchLimit::FIRST_FLUSH,
-            threads: Vec::new(),
-            topics: BTreeSet::new(),
-            messages: MessageCounter::default(),
-            stall: worker.stalls.track(&FAILING),
-            problems: worker.stalls.track(&INCOMPLETE),
-            found: Vec::new(),
-        });
-        let notify = Box::new(notify);
-        Arc::new(Self { id, epoch, record, worker, progress, report: Arc::default(), notify })
-    }
-
-    /// The actor's name in the supervision tree.
-    pub(crate) fn actor_name(&self) -> String {
-        format!("ConnectorWorker {}", self.id)
-    }
-
-    pub(crate) fn child_spec(self: &Arc<Self>) -> ChildSpec {
-        let max = self.record.config.get("errors.retry.delay.max.ms");
-        let max = max.and_then(|max| max.trim().parse().ok());
-        let max = max.map_or(DEFAULT_MAX_BACKOFF, Duration::from_millis);
-        let mut backoff = Backoff::new(FIRST_BACKOFF, max.max(FIRST_BACKOFF));
-        backoff.reset_after = BACKOFF_RESET;
-        let task = Arc::clone(self);
-        let start = move |parent| {
-            task.progress().messages = MessageCounter::current();
-            let spawning = spawn_counted(ConnectorWorker, Arc::clone(&task), parent);
-            async { Ok(spawning.await?) }
-        };
-        let spec = ChildSpec::new(self.actor_name(), Restart::Transient, start);
-        spec.backoff(backoff).shutdown(Shutdown::After(STOP_TIMEOUT))
-    }
-
-    pub(crate) fn status(&self) -> TaskStatus {
-        let mut status = self.progress().health.status().clone();
-        status.counters.report = self.full_report();
-        status
-    }
-
-    fn full_report(&self) -> Report {
-        let report = locks::lock(&self.report).clone();
-        report.with_problems(&self.progress().found)
-    }
-
-    /// Passes the connector's problems to the node's health, also while a long call of the connector is in flight.
-    pub(crate) fn publish_problems(&self) {
-        self.update(|_| ());
-    }
-
-    /// The topics that were used since the last call.
-    pub(crate) fn take_topics(&self) -> BTreeSet<Arc<str>> {
-        std::mem::take(&mut self.progress().topics)
-    }
-
-    pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
-        locks::lock(&self.progress)
-    }
-
-    pub(super) fn used_topic(&self, topic: &Arc<str>) {
-        let topics = &mut self.progress().topics;
-        if topics.len() < MAX_TRACKED_TOPICS && !topics.contains(topic) {
-            topics.insert(Arc::clone(topic));
-        }
-    }
-
-    /// Changes the task's health, and notifies `Membership` if the state or the error changed.
-    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Health) -> T) -> T {
-        let summary =
-            |status: &TaskStatus| (status.state, status.is_retrying, status.error.clone());
-        let problem = self.full_report().summary();
-        let mut progress = self.progress();
-        match problem {
-            Some(_) if self.worker.host.authorization().is_some() => {
-                progress.problems.fail(&self.id, "its status has problems");
-            }
-            Some(problem) => progress.problems.fail(&self.id, problem),
-            None => progress.problems.clear(),
-        }
-        let before = summary(progress.health.status());
-        let records = progress.health.status().counters.records;
-        let result = change(&mut progress.health);
-        let committed = progress.health.status().counters.records - records;
-        progress.messages.add(committed);
-        if summary(progress.health.status()) != before {
-            let Progress { health, stall, .. } = &mut *progress;
-            match health.failure() {
-                // Health needs no right to describe the connector.
-                Some(_) if self.worker.host.authorization().is_some() => {
-                    stall.fail(&self.id, "`odeon connector describe` shows the error");
-                }
-                Some(error) => stall.fail(&self.id, error),
-                None => stall.clear(),
-            }
-            (self.notify)();
-        }
-        result
-    }
-
-    fn retry_timeout(&self) -> Option<Duration> {
-        let timeout = self.record.config.get("errors.retry.timeout")?;
-        timeout.trim().parse().ok().map(Duration::from_millis)
-    }
-}
-
-struct ConnectorWorker;
-
-/// The run has ended by itself.
-struct Failed(Failure);
-
-impl ractor::Message for Failed {}
 
 struct Running {
-    task: Arc<Task>,
     stop: watch::Sender<bool>,
     run: TaskGuard<()>,
 }
 
-#[ractor::async_trait]
-impl Actor for ConnectorWorker {
-    type Msg = Failed;
-    type State = Running;
-    type Arguments = Arc<Task>;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<Failed>,
-        task: Arc<Task>,
-    ) -> Result<Running, ActorProcessingErr> {
-        let now = task.worker.clock.monotonic();
-        task.update(|health| health.start(now));
+impl ConnectorWorker {
+    fn start_run(&self, myself: Myself, delay: Duration) -> Running {
         let (stop, stopping) = watch::channel(false);
-        let (id, running) =
-            (task.id.clone(), run::run(Arc::clone(&task), myself.get_cell(), stopping));
+        let link = Link { actor: myself.clone(), records: self.records.clone(), stopping };
+        let task = Arc::clone(&self.task);
         let run = TaskGuard::spawn(async move {
             let crashed = |panic| Err(Failure::crash(format!("the task panicked: {panic}")));
-            if let Err(failure) = catch_panic(running).await.unwrap_or_else(crashed) {
+            let ended = catch_panic(run(&task, link, delay)).await;
+            if let Err(failure) = ended.unwrap_or_else(crashed) {
                 let error = failure.message.clone();
-                if myself.cast(Failed(failure)).is_err() {
-                    tracing::warn!(task = %id, error, "connector task failed while it was stopping");
+                if myself.cast(Message::Failed(failure)).is_err() {
+                    tracing::warn!(task = %task.id, error, "connector task failed while it was stopping");
                 }
             }
         });
-        Ok(Running { task, stop, run })
+        Running { stop, run }
+    }
+}
+
+/// Runs the task after `delay`, until it fails or has shut down cleanly.
+async fn run(task: &Arc<Task>, link: Link, delay: Duration) -> Result<(), Failure> {
+    let opening = Box::pin(async {
+        task.worker.clock.sleep(delay).await;
+        Run::new(Arc::clone(task), link.clone()).await.map(Box::new)
+    });
+    let Some(run) = link.unless_stopping(opening).await.transpose()? else { return Ok(()) };
+    let result = match (&run.connector.role, &run.config.direction) {
+        (Role::Source(start), Direction::Source(config)) => {
+            Box::pin(source::run(&run, start, config)).await
+        }
+        (Role::Sink(start), Direction::Sink(config)) => {
+            Box::pin(sink::run(&run, start, config)).await
+        }
+        _ => unreachable!("the direction follows from the role"),
+    };
+    result.map_err(|failure| failure.masked(&run.secrets))
+}
+
+#[ractor::async_trait]
+impl Actor for ConnectorWorker {
+    type Msg = Message;
+    type State = Running;
+    type Arguments = ();
+
+    async fn pre_start(&self, myself: Myself, (): ()) -> Outcome<Running> {
+        let delay = lock(&self.task.state).start(self.task.worker.clock.monotonic());
+        (self.task.notify)();
+        Ok(self.start_run(myself, delay))
     }
 
-    async fn handle(
-        &self,
-        myself: ActorRef<Failed>,
-        Failed(failure): Failed,
-        state: &mut Running,
-    ) -> Result<(), ActorProcessingErr> {
-        let task = &state.task;
-        let now = task.worker.clock.monotonic();
-        let decision = task.update(|health| health.failed(&failure, task.retry_timeout(), now));
-        let status = task.status();
-        let error = status.error.filter(|_| status.state == TaskState::Failed);
-        match (decision, error) {
+    async fn handle(&self, myself: Myself, message: Message, running: &mut Running) -> Outcome {
+        let task = &self.task;
+        let decision = lock(&task.state).apply(message, task.worker.clock.monotonic());
+        if decision != Decision::Unchanged {
+            task.publish_problems();
+            (task.notify)();
+        }
+        match decision {
+            Decision::Unchanged | Decision::Publish => {}
+            Decision::Reopen => *running = self.start_run(myself, Duration::ZERO),
             // The supervisor logs it.
-            (Decision::Restart, error) => return Err(error.unwrap_or_default().into()),
-            (Decision::GiveUp, Some(error)) => {
+            Decision::Restart(error) => return Err(error.into()),
+            Decision::GiveUp(error) => {
                 tracing::error!(task = %task.id, error, "connector task failed and will not restart by itself");
                 return Err(Fatal(error).into());
             }
-            (Decision::GiveUp, None) => myself.stop(Some(failure.message)),
+            Decision::Stop(reason) => myself.stop(Some(reason)),
         }
         Ok(())
     }
@@ -252,20 +116,16 @@ impl Actor for ConnectorWorker {
     /// The run learns of the end of the connector's actor through its mailbox, on the connector's thread.
     async fn handle_supervisor_evt(
         &self,
-        _: ActorRef<Failed>,
+        _: Myself,
         _: SupervisionEvent,
         _: &mut Running,
-    ) -> Result<(), ActorProcessingErr> {
+    ) -> Outcome {
         Ok(())
     }
 
-    async fn post_stop(
-        &self,
-        _: ActorRef<Failed>,
-        state: &mut Running,
-    ) -> Result<(), ActorProcessingErr> {
-        state.stop.send_replace(true);
-        state.run.join().await;
+    async fn post_stop(&self, _: Myself, running: &mut Running) -> Outcome {
+        running.stop.send_replace(true);
+        running.run.join().await;
         Ok(())
     }
 }

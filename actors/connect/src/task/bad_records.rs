@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_client::{Client, ConsumedRecord, Record, RecordHeader};
+use odeon_client::{ConsumedRecord, Record, RecordHeader};
 use odeon_connect_data::{Data, Value};
 
 use super::pipeline::RecordError;
 use super::run::Run;
-use crate::config::keys::Tolerance;
 use crate::failure::Failure;
+use crate::topics;
 
 /// How often a skipped record is logged without `errors.log.enable`.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,8 +35,7 @@ impl BadRecord {
             headers: consumed.headers,
             timestamp_ms: Some(consumed.timestamp_ms).filter(|timestamp| *timestamp >= 0),
         };
-        let offset = Some(consumed.offset);
-        Self { record, offset, error }
+        Self { record, offset: Some(consumed.offset), error }
     }
 
     /// A source's record. Its converters may be what failed, so text and bytes stay as they are and the rest is JSON.
@@ -56,8 +55,7 @@ impl BadRecord {
             headers: polled.headers.iter().map(header).collect(),
             ..Record::to(polled.topic.clone())
         };
-        let offset = None;
-        Self { record, offset, error }
+        Self { record, offset: None, error }
     }
 
     fn origin(&self) -> String {
@@ -91,19 +89,19 @@ pub(super) struct ErrorHandler {
 
 impl ErrorHandler {
     /// Creates the dead letter topic if the task may need it.
-    pub(super) async fn new(run: &Run, client: &Client) -> Result<Self, Failure> {
+    pub(super) async fn new(run: &Run) -> Result<Self, Failure> {
         let common = &run.config.common;
-        if let Some(topic) = run.config.dead_letter_topic().filter(|_| tolerates(run)) {
+        if let Some(topic) = run.config.dead_letter_topic().filter(|_| run.tolerates()) {
             let replicas = common.errors_deadletterqueue_topic_replication_factor;
-            let topic = run.task.worker.new_topic(client, topic, 1, replicas);
-            run.kafka("create the dead letter topic", crate::topics::ensure(client, topic)).await?;
+            let topic = run.task.worker.new_topic(&run.client, topic, 1, replicas);
+            run.kafka("create the dead letter topic", topics::ensure(&run.client, topic)).await?;
         }
         Ok(Self::default())
     }
 
     /// Fails the task, or skips the record and returns its dead letter if there is a queue.
     pub(super) fn handle(&mut self, run: &Run, bad: BadRecord) -> Result<Option<Record>, Failure> {
-        if !tolerates(run) {
+        if !run.tolerates() {
             return Err(bad.failure());
         }
         if let Some(topic) = run.config.dead_letter_topic() {
@@ -133,10 +131,6 @@ impl ErrorHandler {
         }
         Ok(run.config.dead_letter_topic().map(|topic| dead_letter(run, topic, bad, error)))
     }
-}
-
-pub(super) fn tolerates(run: &Run) -> bool {
-    run.config.common.errors_tolerance == Tolerance::All
 }
 
 fn dead_letter(run: &Run, topic: &str, bad: BadRecord, mut error: String) -> Record {

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join;
-use odeon_client::{Client, Topic};
+use odeon_client::Topic;
 
-use super::bad_records::{BadRecord, tolerates};
+use super::bad_records::BadRecord;
 use super::notes::Note;
 use super::pipeline::RecordError;
 use super::run::Run;
 use super::snapshots::Snapshots;
 use super::source_thread::Encoded;
-use crate::api::{Obstacle, SourceBatch, TaskContext, TopicRules, Unwritable};
+use crate::api::{Obstacle, SourceBatch, TopicRules, Unwritable};
 use crate::config::connector::SourceConfig;
 use crate::failure::Failure;
 use crate::topics;
@@ -25,9 +25,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct Destinations<'a> {
     run: &'a Run,
     config: &'a SourceConfig,
-    client: Client,
-    context: TaskContext,
-    /// The topics of the open transaction.
+    /// The topics of the open transaction. Older rules could drop a record that its topic takes by now.
     rules: BTreeMap<String, TopicRules>,
     /// The topic ids to store after the commit, which includes the source's report of a changed one.
     ids: Vec<(String, String)>,
@@ -38,23 +36,16 @@ pub(super) struct Destinations<'a> {
 impl Drop for Destinations<'_> {
     /// The handler may own a clone of the context that owns it.
     fn drop(&mut self) {
-        let _handler = self.context.obstacles().handler.take();
+        let _handler = self.run.context.obstacles().handler.take();
     }
 }
 
 impl<'a> Destinations<'a> {
-    pub(super) fn new(
-        run: &'a Run,
-        config: &'a SourceConfig,
-        client: Client,
-        context: TaskContext,
-    ) -> Self {
-        context.obstacles().was_reset = Note::Reset.get(run, "").is_some();
+    pub(super) fn new(run: &'a Run, config: &'a SourceConfig) -> Self {
+        run.context.obstacles().was_reset = Note::Reset.get(run, "").is_some();
         Self {
             run,
             config,
-            client,
-            context,
             rules: BTreeMap::new(),
             ids: Vec::new(),
             snapshots: Snapshots::default(),
@@ -65,9 +56,9 @@ impl<'a> Destinations<'a> {
     /// Removes the records that cannot be written, and adds the positions in which the source reports them. No poll
     /// may be in progress. After an error, nothing of the batch may be written.
     pub(super) async fn screen(&mut self, batch: &mut Encoded) -> Result<(), Failure> {
-        let (run, handler) = (self.run, self.context.obstacles().handler.clone());
-        self.snapshots.update(run, &self.client, &self.context).await?;
-        if handler.is_none() && !tolerates(run) {
+        let (run, handler) = (self.run, self.run.context.obstacles().handler.clone());
+        self.snapshots.update(run).await?;
+        if handler.is_none() && !run.tolerates() {
             return Ok(());
         }
         let mut names = Vec::from_iter(batch.records.iter().map(|record| &*record.topic));
@@ -76,8 +67,7 @@ impl<'a> Destinations<'a> {
         let names = Vec::from_iter(BTreeSet::from_iter(names));
         let mut ids = Vec::new();
         if !names.is_empty() {
-            let describing =
-                run.kafka("look up the topics", topics::existing(&self.client, &names));
+            let describing = run.kafka("look up the topics", topics::existing(&run.client, &names));
             let (existing, mut rules) = try_join(describing, self.read_rules(&names)).await?;
             let has_missing = existing.len() < names.len();
             let topics = self.ensure(&names, existing).await?;
@@ -93,21 +83,21 @@ impl<'a> Destinations<'a> {
         let mut bad = self.remove_unwritable(batch, &mut found);
         let mut is_handled = false;
         if let Some(handler) = handler
-            && (bad.is_empty() || self.context.may_set_aside())
+            && (bad.is_empty() || self.run.context.may_set_aside())
             && !(found.is_empty() && batch.bad.is_empty())
         {
             let mut reports = SourceBatch::new();
             is_handled = handler(&found, &mut reports);
-            if let Some(first) = bad.first().filter(|_| !is_handled && tolerates(run)) {
-                self.context.note_skipped(&first.record.topic);
+            if let Some(first) = bad.first().filter(|_| !is_handled && run.tolerates()) {
+                self.run.context.note_skipped(&first.record.topic);
                 handler(&[], &mut reports);
             }
             batch.positions.append(&mut reports.positions);
         }
         match bad.first() {
-            Some(_) if tolerates(run) => batch.bad.append(&mut bad),
+            Some(_) if run.tolerates() => batch.bad.append(&mut bad),
             Some(first) if !is_handled => return Err(first.failure()),
-            Some(_) => _ = self.context.count_event("unwritable_records", bad.len() as u64),
+            Some(_) => _ = self.run.context.count_event("unwritable_records", bad.len() as u64),
             None => {}
         }
         self.ids.append(&mut ids);
@@ -131,13 +121,22 @@ impl<'a> Destinations<'a> {
             let error =
                 RecordError { stage: "KAFKA_PRODUCE", class, message: obstacle.to_string() };
             // An earlier state of the topic must not end this obstacle.
-            self.context.obstacles().rules.remove(&*record.topic);
+            self.run.context.obstacles().rules.remove(&*record.topic);
             found.push(Unwritable { topic: Arc::clone(&origin.topic), obstacle });
             bad.push(origin.into_bad(error));
             false
         });
         found.dedup();
         bad
+    }
+
+    /// Creates a missing topic, if the connector has a rule for it.
+    pub(super) async fn create(&self, name: &str) -> Result<(), Failure> {
+        let is_enabled = self.run.task.worker.config.keys.topic_creation_enable;
+        if let Some(new) = self.config.topic_creation.topic(name).filter(|_| is_enabled) {
+            self.run.kafka("create a topic", topics::ensure(&self.run.client, new)).await?;
+        }
+        Ok(())
     }
 
     /// Creates the topics that are missing, and returns all.
@@ -153,25 +152,21 @@ impl<'a> Destinations<'a> {
                 all.push(topic);
                 continue;
             }
-            if run.task.worker.config.keys.topic_creation_enable
-                && let Some(new) = self.config.topic_creation.topic(name)
-            {
-                run.kafka("create a topic", topics::ensure(&self.client, new)).await?;
-            }
-            all.push(run.kafka("write records", self.client.topic(name, true)).await?);
+            self.create(name).await?;
+            all.push(run.kafka("write records", self.run.client.topic(name, true)).await?);
         }
         Ok(all)
     }
 
     /// The names and ids of the topics that the source has not written to before.
     async fn new_ids(&self, topics: &[Arc<Topic>]) -> Result<Vec<(String, String)>, Failure> {
-        let (run, admin) = (self.run, self.client.admin());
+        let run = self.run;
         let mut new = Vec::from_iter(topics.iter().map(Arc::as_ref));
         new.retain(|topic| Note::Written.get(run, &topic.name) != Some(topic.id.to_string()));
         if new.is_empty() {
             return Ok(Vec::new());
         }
-        let lineages = run.kafka("read the topics' settings", admin.lineages(&new)).await?;
+        let lineages = run.lineages(&new).await?;
         new.retain(|topic| {
             Note::Written.get(run, &topic.name).is_none_or(|id| !lineages.matches(topic.id, &id))
         });
@@ -184,22 +179,15 @@ impl<'a> Destinations<'a> {
     /// The broker still enforces a setting that the worker may not read.
     async fn read_rules(&self, names: &[&str]) -> Result<BTreeMap<String, TopicRules>, Failure> {
         let (producer, keys) = (&self.run.config.producer, ["max.message.bytes", "cleanup.policy"]);
-        let all = self
-            .run
-            .kafka("read the topics' settings", topics::settings(&self.client, names, &keys))
-            .await?;
+        let reading = topics::settings(&self.run.client, names, &keys);
+        let all = self.run.kafka("read the topics' settings", reading).await?;
         let rules = all.into_iter().map(|(name, settings)| {
             let limit =
                 settings.get(keys[0]).and_then(|limit| limit.parse().ok()).unwrap_or(usize::MAX);
             let is_compacted =
                 settings.get(keys[1]).is_some_and(|policy| policy.contains("compact"));
-            (
-                name,
-                TopicRules {
-                    max_bytes: producer.config().max_request_bytes.min(limit),
-                    is_compacted,
-                },
-            )
+            let max_bytes = producer.config().max_request_bytes.min(limit);
+            (name, TopicRules { max_bytes, is_compacted })
         });
         Ok(rules.collect())
     }
@@ -215,12 +203,12 @@ impl<'a> Destinations<'a> {
         if self.run.now() < self.next_watch {
             return Ok(());
         }
-        let queried = std::mem::take(&mut self.context.obstacles().queried);
+        let queried = std::mem::take(&mut self.run.context.obstacles().queried);
         if !queried.is_empty() {
             self.next_watch = self.run.now() + WATCH_INTERVAL;
             let names = Vec::from_iter(queried.iter().map(String::as_str));
             let rules = self.read_rules(&names).await?;
-            self.context.obstacles().rules = rules;
+            self.run.context.obstacles().rules = rules;
         }
         Ok(())
     }

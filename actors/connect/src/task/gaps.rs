@@ -2,15 +2,13 @@
 //!
 //! A report is stored before the coverage that ends its detection, so a crash can only repeat it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use odeon_client::partitioner::partition_for_key;
-use odeon_client::{
-    Client, ConsumedRecord, Consumer, Isolation, OffsetSpec, TopicId, TopicPartition,
-};
+use odeon_client::{ConsumedRecord, Consumer, OffsetSpec, TopicId, TopicPartition};
 
 use super::coverage::{Coverage, Gap};
 use super::notes::{self, Note};
@@ -18,7 +16,7 @@ use super::run::Run;
 use super::snapshots;
 use crate::api::Offsets;
 use crate::control::State;
-use crate::failure::{Cause, Failure};
+use crate::failure::Failure;
 use crate::topics;
 
 /// Kafka's default of `delete.retention.ms`, for a worker that may not read the topic's settings.
@@ -33,10 +31,9 @@ struct Tracked {
 
 pub(super) struct Gaps<'a> {
     run: &'a Run,
-    client: Client,
     partitions: BTreeMap<TopicPartition, Tracked>,
-    /// The partitions with a table's changes, whose sink needs all of them in order.
-    captures: BTreeSet<TopicPartition>,
+    /// Whether a partition has a table's changes, all of which its sink needs in order, once that is known.
+    captures: BTreeMap<TopicPartition, bool>,
     /// For each partition, a key that it has although the key's hash selects another one.
     moved_keys: BTreeMap<TopicPartition, Bytes>,
     /// The group's offsets before the sink's own replaced them.
@@ -48,12 +45,11 @@ pub(super) struct Gaps<'a> {
 }
 
 impl<'a> Gaps<'a> {
-    pub(super) fn new(run: &'a Run, client: Client) -> Self {
+    pub(super) fn new(run: &'a Run) -> Self {
         Self {
             run,
-            client,
             partitions: BTreeMap::new(),
-            captures: BTreeSet::new(),
+            captures: BTreeMap::new(),
             moved_keys: BTreeMap::new(),
             replaced: Offsets::new(),
             starts_at_end: false,
@@ -89,7 +85,7 @@ impl<'a> Gaps<'a> {
     }
 
     async fn group_offsets(&self) -> Result<Offsets, Failure> {
-        let (run, admin) = (self.run, self.client.admin());
+        let (run, admin) = (self.run, self.run.client.admin());
         let group = run.task.record.sink_group.as_deref().unwrap_or_default();
         let all = run.kafka("read the group's offsets", admin.group_offsets(group)).await?;
         Ok(all.into_iter().map(|(partition, one)| (partition, one.offset)).collect())
@@ -138,16 +134,22 @@ impl<'a> Gaps<'a> {
         for (partition, offset, timestamp_ms) in consumer.take_compacted() {
             Box::pin(self.check_tombstones(&partition, offset, timestamp_ms)).await?;
         }
-        if let Some(ConsumedRecord { partition, .. }) = records.first() {
-            let count =
-                self.client.cluster().topic(&partition.topic).map_or(1, |one| one.partitions.len());
+        if let Some(ConsumedRecord { partition, .. }) = records.first()
+            && self.captures.get(partition) != Some(&false)
+        {
+            let count = self
+                .run
+                .client
+                .cluster()
+                .topic(&partition.topic)
+                .map_or(1, |one| one.partitions.len());
             if count > 1 && !self.moved_keys.contains_key(partition) {
                 let mut keys = records.iter().filter_map(|record| record.key.as_deref());
                 let moved = keys.find(|key| has_moved(key, partition, count as u32));
                 self.moved_keys
                     .extend(moved.map(|key| (partition.clone(), Bytes::copy_from_slice(key))));
             }
-            if self.captures.contains(partition) {
+            if self.captures.get(partition) == Some(&true) {
                 Box::pin(self.check_capture(partition)).await?;
             }
         }
@@ -161,11 +163,10 @@ impl<'a> Gaps<'a> {
         mut new: Vec<(TopicPartition, Option<TopicId>, Range<i64>)>,
         delivered: &Offsets,
     ) -> Result<Offsets, Failure> {
-        let (run, admin) = (self.run, self.client.admin());
+        let run = self.run;
         let mut names = Vec::from_iter(new.iter().map(|(partition, ..)| &*partition.topic));
         names.dedup();
-        let topics =
-            run.kafka("look up the topics", topics::existing(&self.client, &names)).await?;
+        let topics = run.kafka("look up the topics", topics::existing(&run.client, &names)).await?;
         // The others are tried again after the next poll.
         new.retain(|(one, id, _)| {
             topics.get(&*one.topic).is_some_and(|topic| id.is_none_or(|id| id == topic.id))
@@ -175,17 +176,14 @@ impl<'a> Gaps<'a> {
         }
         // Another worker may have had these partitions.
         run.kafka("read the control topic", run.task.worker.sync()).await?;
-        let described = Vec::from_iter(topics.values().map(Arc::as_ref));
-        let lineages = run.kafka("read the topics' settings", admin.lineages(&described)).await?;
+        let lineages = run.lineages(&Vec::from_iter(topics.values().map(Arc::as_ref))).await?;
         let committed = self.group_offsets().await?;
         let mut starts =
             Offsets::from_iter(new.iter().map(|(one, _, unread)| (one.clone(), unread.start)));
         starts.retain(|one, _| !committed.contains_key(one) && !delivered.contains_key(one));
         if !self.starts_at_end {
             // Markers and compaction may separate the first record from the log's start.
-            starts =
-                find_offsets(run, &self.client, starts.into_keys().collect(), OffsetSpec::Earliest)
-                    .await?;
+            starts = run.find_offsets(starts.into_keys().collect(), OffsetSpec::Earliest).await?;
         }
         let mut notes = Vec::new();
         for (partition, fetched_id, unread) in &new {
@@ -211,12 +209,12 @@ impl<'a> Gaps<'a> {
                 Tracked { fetched_id: *fetched_id, coverage, committed },
             );
             if is_captured(&run.task.worker.state.borrow(), &partition.topic) {
-                self.captures.insert(partition.clone());
+                self.captures.insert(partition.clone(), true);
             }
             if let Some(gap) = gap {
                 self.report(partition, gap).await?;
             }
-            if self.captures.contains(partition) {
+            if self.captures.get(partition) == Some(&true) {
                 self.check_capture(partition).await?;
             }
             notes.extend(self.note(partition));
@@ -245,12 +243,16 @@ impl<'a> Gaps<'a> {
         Ok(())
     }
 
+    pub(super) fn note_ordinary(&mut self, partition: &TopicPartition) {
+        self.captures.entry(partition.clone()).or_insert(false);
+    }
+
     /// Makes the checks that apply only to a partition with a table's changes.
     pub(super) async fn check_capture(
         &mut self,
         partition: &TopicPartition,
     ) -> Result<(), Failure> {
-        self.captures.insert(partition.clone());
+        self.captures.insert(partition.clone(), true);
         if let Some(known) = self.partitions.get_mut(partition)
             && std::mem::take(&mut known.coverage.lacks_start)
         {
@@ -263,7 +265,7 @@ impl<'a> Gaps<'a> {
             return Ok(());
         };
         // The cached count may have been too low.
-        let counting = topics::partition_count(&self.client, &partition.topic);
+        let counting = topics::partition_count(&self.run.client, &partition.topic);
         let count = self.run.kafka("look up a topic", counting).await? as u32;
         let known = self.partitions.get(partition).filter(|_| has_moved(&key, partition, count));
         let added = known.map(|known| known.coverage.added(count)).unwrap_or_default();
@@ -271,7 +273,7 @@ impl<'a> Gaps<'a> {
             added.map(|index| TopicPartition::new(partition.topic.clone(), index.cast_signed())),
         );
         // Nothing can overtake the record until the source uses the added partitions.
-        let ends = find_offsets(self.run, &self.client, added, OffsetSpec::Latest).await?;
+        let ends = self.run.find_offsets(added, OffsetSpec::Latest).await?;
         if ends.values().any(|end| *end > 0)
             && let Some(known) = self.partitions.get_mut(partition)
         {
@@ -302,7 +304,7 @@ impl<'a> Gaps<'a> {
         }
         let (names, keys) = ([&*partition.topic], ["delete.retention.ms"]);
         let settings = run
-            .kafka("read a topic's settings", topics::settings(&self.client, &names, &keys))
+            .kafka("read a topic's settings", topics::settings(&run.client, &names, &keys))
             .await?;
         let retention_ms = settings.values().find_map(|one| one.get(keys[0])?.parse::<i64>().ok());
         if is_missed(retention_ms.unwrap_or(DELETE_RETENTION_MS)) {
@@ -327,7 +329,7 @@ impl<'a> Gaps<'a> {
     }
 
     async fn report(&self, partition: &TopicPartition, gap: Gap) -> Result<(), Failure> {
-        let text = gap.describe(partition, self.captures.contains(partition));
+        let text = gap.describe(partition, self.captures.get(partition) == Some(&true));
         let kind = if gap == Gap::MissingSnapshot { Note::LateStart } else { Note::Gap };
         Box::pin(kind.report(self.run, &partition.topic, &text)).await?;
         self.store(partition).await
@@ -336,27 +338,6 @@ impl<'a> Gaps<'a> {
     async fn store(&self, partition: &TopicPartition) -> Result<(), Failure> {
         Box::pin(Note::Read.store(self.run, Vec::from_iter(self.note(partition)))).await
     }
-}
-
-pub(super) async fn find_offsets(
-    run: &Run,
-    client: &Client,
-    partitions: Vec<TopicPartition>,
-    spec: OffsetSpec,
-) -> Result<Offsets, Failure> {
-    if partitions.is_empty() {
-        return Ok(Offsets::new());
-    }
-    let wanted = BTreeMap::from_iter(partitions.into_iter().map(|partition| (partition, spec)));
-    let admin = client.admin();
-    let found = run
-        .kafka("look up offsets", admin.list_offsets(&wanted, Isolation::ReadUncommitted))
-        .await?;
-    let found: Option<Offsets> =
-        found.into_iter().map(|(partition, one)| Some((partition, one?.offset))).collect();
-    found.ok_or_else(|| {
-        Failure::new(Cause::Infrastructure, "failed to look up offsets: a partition has none")
-    })
 }
 
 /// Whether a key belongs in its partition only with fewer partitions than `count`.

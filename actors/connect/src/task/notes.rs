@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::limits::MAX_PINS;
 
 /// The start of every note's subject.
-pub(super) const PREFIX: &str = "odeon.";
+const PREFIX: &str = "odeon.";
 const MAX_REPORT_BYTES: usize = 1_000;
 /// The name of the report that stands for all topics beyond the limit.
 const OTHERS: &str = "(others)";
@@ -136,7 +136,7 @@ pub(super) async fn acknowledge(run: &Run, kinds: &[Note], topic: &str) -> Resul
 
 async fn write(run: &Run, entries: &[Entry]) -> Result<(), Failure> {
     run.check_assignment().await?;
-    run.kafka("write to the control topic", run.task.worker.write(entries)).await
+    run.write_control(entries).await
 }
 
 /// A sink's stored reports, as its status shows them.

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::try_join;
 use odeon_client::{
-    Client, ClientError, ConsumedRecord, ConsumerConfig, ErrorCode, Isolation, Lineages,
-    OffsetReset, OffsetSpec, Start, Topic, TopicPartition,
+    ClientError, ConsumedRecord, ConsumerConfig, ErrorCode, Isolation, Lineages, OffsetReset,
+    OffsetSpec, Start, Topic, TopicPartition,
 };
 use odeon_kernel::watch;
 use odeon_model::TopicId;
@@ -18,7 +18,7 @@ use serde_json::{Value as Json, json};
 use tokio::sync::Mutex;
 
 use super::run::Run;
-use crate::api::{CHANNEL, Position, Signal, TaskContext};
+use crate::api::{CHANNEL, Position, Signal};
 use crate::control::{Entry, SignalState, State};
 use crate::failure::Failure;
 use crate::positions::Positions;
@@ -28,8 +28,6 @@ const POLL_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) struct Signals<'a> {
     run: &'a Run,
-    client: Client,
-    context: TaskContext,
     /// The last committed acknowledgement of each channel.
     acknowledged: watch::Sender<Positions>,
     /// Held while a signal is outstanding.
@@ -37,14 +35,9 @@ pub(super) struct Signals<'a> {
 }
 
 impl<'a> Signals<'a> {
-    pub(super) fn new(run: &'a Run, client: Client, context: TaskContext) -> Self {
-        Self {
-            run,
-            client,
-            context,
-            acknowledged: watch::Sender::new(Positions::default()),
-            outstanding: Mutex::default(),
-        }
+    pub(super) fn new(run: &'a Run) -> Self {
+        let acknowledged = watch::Sender::new(Positions::default());
+        Self { run, acknowledged, outstanding: Mutex::default() }
     }
 
     /// Takes the acknowledgements out of committed positions, and returns the source's own positions.
@@ -66,7 +59,7 @@ impl<'a> Signals<'a> {
 
     /// Delivers signals until a channel fails.
     pub(super) async fn serve(&self) -> Failure {
-        if !self.run.receives_signals {
+        if !self.run.connector.accepts_signals || self.run.task.id.index > 0 {
             return std::future::pending().await;
         }
         let Err(failure) = Box::pin(try_join(self.serve_requests(), self.serve_topic())).await;
@@ -83,7 +76,7 @@ impl<'a> Signals<'a> {
             let found = find(&acknowledged.borrow_and_update());
             match (found, unsent.take()) {
                 (Some(outcome), _) => break outcome,
-                (None, Some(signal)) => self.context.send_signal(signal),
+                (None, Some(signal)) => self.run.context.send_signal(signal),
                 (None, None) => _ = acknowledged.changed().await,
             }
         };
@@ -105,7 +98,7 @@ impl<'a> Signals<'a> {
     }
 
     fn report_rejection(&self, reason: &str) {
-        self.context.count_event("rejected signals", 1);
+        self.run.context.count_event("rejected signals", 1);
         tracing::warn!(task = %self.run.task.id, reason, "connector rejected a signal, which has no effect");
     }
 
@@ -132,13 +125,12 @@ impl<'a> Signals<'a> {
                 Ok(()) => (SignalState::Accepted, None),
                 Err(reason) => (SignalState::Rejected, Some(reason)),
             };
-            let handled = [Entry::Signal(name.clone(), id, Some(record))];
-            self.run.kafka("record the outcome of a signal", worker.write(&handled)).await?;
+            self.run.write_control(&[Entry::Signal(name.clone(), id, Some(record))]).await?;
         }
     }
 
     async fn serve_topic(&self) -> Result<Infallible, Failure> {
-        let Some((topic, key)) = self.context.signal_topic() else {
+        let Some((topic, key)) = self.run.context.signal_topic() else {
             return std::future::pending().await;
         };
         if self.run.task.worker.config.is_own_topic(&topic) {
@@ -146,8 +138,8 @@ impl<'a> Signals<'a> {
                 format!("{topic} cannot be a signal topic: Connect keeps its own state in it");
             return Err(Failure::fatal(message));
         }
-        self.client.disable_auto_create(&topic);
-        let mut consumer = self.client.consumer(ConsumerConfig {
+        self.run.client.disable_auto_create(&topic);
+        let mut consumer = self.run.client.consumer(ConsumerConfig {
             isolation: Isolation::ReadCommitted,
             reset: OffsetReset::Earliest,
             ..ConsumerConfig::default()
@@ -161,19 +153,20 @@ impl<'a> Signals<'a> {
             let id = found.as_ref().map_or(TopicId::ZERO, |topic| topic.id);
             let count = found.as_ref().map_or(0, |topic| topic.partitions.len());
             if assigned.replace((id, count)) != Some((id, count)) {
-                let (admin, found) = (self.client.admin(), Vec::from_iter(found.as_deref()));
-                lineages =
-                    self.run.kafka("describe the signal topic", admin.lineages(&found)).await?;
-                let partitions = (0..).take(count).map(|index| TopicPartition::new(&*topic, index));
-                let starts =
-                    partitions.map(|one| self.start(&lineages, id, &one).map(|start| (one, start)));
-                consumer.assign(starts.collect::<Result<Vec<_>, _>>()?);
+                lineages = self.run.lineages(found.as_deref().as_slice()).await?;
+                let acknowledged = self.acknowledged.borrow();
+                let starts = (0..).take(count).map(|index| {
+                    let partition = TopicPartition::new(&*topic, index);
+                    let last = acknowledged.iter().find(|at| at.partition == channel(&partition));
+                    Ok((partition, resume_after(last.map(|last| &last.offset), &lineages, id)?))
+                });
+                consumer.assign(starts.collect::<Result<Vec<_>, ClientError>>()?);
                 records.clear();
             }
             for record in records {
                 match record.key.as_deref() == Some(key.as_bytes()) {
                     true => self.deliver_record(lineages.origin(id), record).await,
-                    false => _ = self.context.count_event("signals with another key", 1),
+                    false => _ = self.run.context.count_event("signals with another key", 1),
                 }
             }
             records = self.run.kafka("read the signal topic", consumer.poll(POLL_WAIT)).await?;
@@ -182,7 +175,7 @@ impl<'a> Signals<'a> {
 
     /// Returns `None` if the topic does not exist.
     async fn describe(&self, topic: &str) -> Result<Option<Arc<Topic>>, ClientError> {
-        match self.client.admin().describe_topics(&[topic]).await?.pop() {
+        match self.run.client.admin().describe_topics(&[topic]).await?.pop() {
             Some((_, Ok(topic))) => Ok(Some(topic)),
             Some((_, Err(error)))
                 if !error.is_retriable()
@@ -192,18 +185,6 @@ impl<'a> Signals<'a> {
             }
             _ => Ok(None),
         }
-    }
-
-    /// Where to resume a partition of the signal topic.
-    fn start(
-        &self,
-        lineages: &Lineages,
-        id: TopicId,
-        partition: &TopicPartition,
-    ) -> Result<Start, ClientError> {
-        let (acknowledged, channel) = (self.acknowledged.borrow(), channel(partition));
-        let last = acknowledged.iter().find(|one| one.partition == channel);
-        resume_after(last.map(|last| &last.offset), lineages, id)
     }
 
     async fn deliver_record(&self, origin: TopicId, record: ConsumedRecord) {

@@ -3,28 +3,31 @@
 //! A task's successor joins with the same instance id, after which the broker rejects the old task's commits.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use std::vec::IntoIter;
 
 use odeon_client::{
-    Client, ClientError, ConsumedRecord, Consumer, Delivery, GroupConfig, Producer, Rebalance,
+    ClientError, ConsumedRecord, Consumer, Delivery, GroupConfig, Producer, Rebalance,
     RebalanceListener, TopicId, TopicPartition,
 };
+use odeon_kernel::clock;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::{clock, locks};
 use tokio::sync::mpsc;
 
-use super::bad_records::{BadRecord, ErrorHandler, tolerates};
+use super::bad_records::{BadRecord, ErrorHandler};
 use super::gaps::Gaps;
-use super::health::Health;
+use super::message::Message;
 use super::notes::{self, Note};
+use super::pipeline::RecordError;
+use super::policy::{Batch, Policy, Retry};
 use super::run::Run;
-use super::set_aside::SetAside;
 use super::sink_requests;
-use super::sink_thread::{Put, SinkThread};
+use super::sink_thread::Put;
 use super::subscription::Subscription;
 use super::thread::PluginThread;
-use crate::api::{Offsets, SinkMessage, TaskContext};
+use crate::api::{Offsets, Rejections, SinkMessage};
 use crate::config::connector::SinkConfig;
 use crate::failure::{Cause, Failure};
 use crate::plugin::Start;
@@ -42,59 +45,63 @@ pub(super) async fn run(
     config: &SinkConfig,
 ) -> Result<(), Failure> {
     let (sender, requests) = mpsc::channel(1);
-    let context = run.context().with_sink_requests(sender);
-    let Some(opened) = run.unless_stopping(Box::pin(Sink::open(run, start, config, context))).await
-    else {
+    let mut policy = run.task.policy.lock().await;
+    let opening = Box::pin(async {
+        let errors = ErrorHandler::new(run).await?;
+        run.check_assignment().await?;
+        let context = run.context.clone().with_sink_requests(sender);
+        let connector = PluginThread::open(run, start, context).await?;
+        Sink::open(run, config, connector, errors, &mut policy).await
+    });
+    let Some(mut sink) = run.link.unless_stopping(opening).await.transpose()? else {
         return Ok(());
     };
-    let mut sink = opened?;
-    run.task.update(Health::opened);
-    let (client, group_id) = (sink.client.clone(), sink.group.group_id.clone());
+    run.send(Message::Opened);
     let consuming = Box::pin(async move {
-        while !run.is_stopping() {
+        while !*run.link.stopping.borrow() {
             Box::pin(sink.step()).await?;
         }
         sink.flush().await?;
-        sink.connector.thread.close(SinkMessage::Close).await
+        sink.connector.close(SinkMessage::Close).await
     });
     tokio::select! {
         biased;
-        never = Box::pin(sink_requests::serve(run, &client, requests)) => match never {},
+        never = Box::pin(sink_requests::serve(run, requests)) => match never {},
         ended = consuming => ended?,
     }
     // A failback waits until the group is empty. The sink has committed and closed, and its consumer is dropped.
     if run.task.worker.is_fenced.load(Ordering::Relaxed) {
         // A successor would have the same instance id, and may still be flushing.
         run.check_assignment().await?;
-        leave_group(run, &client, &group_id).await?;
+        leave_group(run).await?;
     }
     Ok(())
 }
 
-async fn leave_group(run: &Run, client: &Client, group_id: &str) -> Result<(), Failure> {
-    let (admin, member) = (client.admin(), run.task.id.to_string());
-    let members = [member.as_str()];
-    run.kafka("leave the group", admin.remove_static_members(group_id, &members)).await
+async fn leave_group(run: &Run) -> Result<(), Failure> {
+    let group = run.task.record.sink_group.as_deref().unwrap_or_default();
+    let member = run.task.id.to_string();
+    run.kafka("leave the group", run.client.admin().remove_static_members(group, &[&member])).await
+}
+
+fn rejected(run: &Run, record: ConsumedRecord, message: String) -> BadRecord {
+    let class = run.config.common.connector_class.as_str().into();
+    BadRecord::consumed(record, RecordError { stage: "TASK_PUT", class, message })
 }
 
 struct Sink<'a> {
     run: &'a Run,
     config: &'a SinkConfig,
-    client: Client,
     consumer: Consumer,
     group: GroupConfig,
     rebalances: mpsc::UnboundedReceiver<Rebalance>,
     subscription: Subscription,
-    connector: SinkThread,
-    context: TaskContext,
+    connector: PluginThread<SinkMessage>,
+    rejections: (Rejections, mpsc::UnboundedReceiver<(ConsumedRecord, String)>),
     gaps: Gaps<'a>,
-    aside: SetAside,
-    /// When a commit last advanced an offset.
-    committed_at: Duration,
-    /// The position in the control topic at which the problems were shown; `None` if they have changed since.
-    shown_at: Option<i64>,
-    /// See [`TaskContext::set_unbuffered`].
-    is_unbuffered: bool,
+    policy: &'a mut Policy,
+    /// The control topic's position when the problems were shown, and whether with a stall; `None` after a change.
+    shown_at: Option<(i64, bool)>,
     errors: ErrorHandler,
     dead_letters: Option<Producer>,
     pending_dead_letters: Vec<Delivery>,
@@ -104,7 +111,7 @@ struct Sink<'a> {
     committed: Offsets,
     /// The topics that the delivered offsets belong to.
     topic_ids: BTreeMap<TopicPartition, TopicId>,
-    /// Records delivered since the last commit.
+    /// The flushed records that the status does not count yet.
     records: u64,
     next_flush: Duration,
 }
@@ -112,15 +119,12 @@ struct Sink<'a> {
 impl<'a> Sink<'a> {
     async fn open(
         run: &'a Run,
-        start: &Start<SinkMessage>,
         config: &'a SinkConfig,
-        context: TaskContext,
+        connector: PluginThread<SinkMessage>,
+        errors: ErrorHandler,
+        policy: &'a mut Policy,
     ) -> Result<Self, Failure> {
-        let client = run.client("consumer", config.consumer.client_id.as_ref()).await?;
-        let errors = ErrorHandler::new(run, &client).await?;
-        run.check_assignment().await?;
-        let thread = PluginThread::open(run, start, context.clone()).await?;
-        let connector = SinkThread::new(run, thread);
+        let client = &run.client;
         let (changes, rebalances) = mpsc::unbounded_channel();
         let group_id = run.task.record.sink_group.as_deref().unwrap_or_default();
         let mut group = config.consumer.group(group_id, run.task.id.to_string());
@@ -128,22 +132,21 @@ impl<'a> Sink<'a> {
             drop(changes.send(change));
             async {}
         }));
+        let timeout = run.config.call_timeout().min(group.rebalance_timeout);
+        policy.opened(run.connector.is_function, timeout);
         let dead_letters =
             run.config.dead_letter_topic().map(|_| client.producer(run.config.producer.config()));
         let mut sink = Self {
             run,
             config,
             consumer: client.consumer(config.consumer.config()),
-            gaps: Gaps::new(run, client.clone()),
-            client,
+            gaps: Gaps::new(run),
             group,
             rebalances,
             subscription: Subscription::default(),
             connector,
-            is_unbuffered: context.is_unbuffered(),
-            context,
-            aside: SetAside::default(),
-            committed_at: Duration::ZERO,
+            rejections: mpsc::unbounded_channel(),
+            policy,
             shown_at: None,
             errors,
             dead_letters: dead_letters.transpose()?,
@@ -154,10 +157,9 @@ impl<'a> Sink<'a> {
             records: 0,
             next_flush: Duration::ZERO,
         };
-        let checking = sink.subscription.check(run, config, &sink.client, group_id);
-        run.kafka("look up the topics", checking).await?;
+        run.kafka("look up the topics", sink.subscription.check(run, config, group_id)).await?;
         sink.subscribe();
-        sink.show_problems();
+        sink.show_problems(None);
         Ok(sink)
     }
 
@@ -183,17 +185,26 @@ impl<'a> Sink<'a> {
         if run.now() >= self.next_flush || !self.consumer.is_assigned() || self.is_flush_due() {
             self.flush().await?;
         }
-        self.fail_if_all_aside().await?;
-        self.consumer.resume(&self.aside.take_due(run.now()));
-        let due = self.context.sink_state().flush_due;
-        let mut wait = due.map_or(POLL_WAIT, |due| POLL_WAIT.min(due.saturating_sub(run.now())));
-        if self.delivered != self.committed {
-            wait = wait.min(self.next_flush.saturating_sub(run.now()));
+        let assigned = self.consumer.assignment();
+        if self.policy.check(&assigned, run.now()).is_err() {
+            // The group's offsets then point at the unwritten records. The commit may also complete a retry.
+            self.flush().await?;
         }
+        let stall = self.policy.check(&assigned, run.now()).inspect_err(|_| {
+            assigned.iter().for_each(|partition| self.policy.forget(partition));
+            self.shown_at = None;
+            self.show_problems(None);
+        })?;
+        let flush_at = (self.delivered != self.committed).then_some(self.next_flush);
+        let due = [self.policy.wake(run.now()), run.context.sink_state().flush_due, flush_at];
+        let wait = due.iter().flatten().map(|due| due.saturating_sub(run.now()));
+        let wait = wait.fold(POLL_WAIT, Duration::min);
+        let paused = self.consumer.paused();
+        self.consumer.resume(paused.iter().filter(|partition| !self.policy.is_paused(partition)));
         let polled = tokio::select! {
             biased;
-            failure = self.connector.thread.ended() => return Err(failure),
-            polled = run.unless_stopping(self.consumer.poll(wait)) => polled,
+            failure = self.connector.ended() => return Err(failure),
+            polled = run.link.unless_stopping(self.consumer.poll(wait)) => polled,
         };
         let mut records = polled.transpose()?.unwrap_or_default();
         let moved = self.apply_rebalances().await?;
@@ -210,14 +221,15 @@ impl<'a> Sink<'a> {
         for (partition, offset) in skipped? {
             self.note_delivered(&partition, offset);
         }
-        self.show_problems();
+        // A copy's sink has a state for each table instead.
+        self.show_problems(stall.filter(|_| !run.context.has_tables()));
         let is_idle = records.is_empty();
         self.deliver(records).await?;
         // Each polled record is now delivered, or the consumer was moved back to it.
         let may_read = |partition: &TopicPartition| run.rights.may_read(&partition.topic);
         self.delivered.extend(self.consumer.take_skipped(may_read));
-        if is_idle && self.records == 0 && self.is_caught_up() {
-            run.task.update(|health| health.idle(None));
+        if is_idle && self.policy.unflushed == 0 && self.is_caught_up() {
+            run.send(Message::Idle { lag: None });
         }
         Ok(())
     }
@@ -227,39 +239,37 @@ impl<'a> Sink<'a> {
             && self.topic_ids.insert(partition.clone(), id).is_some_and(|old| old != id)
         {
             // The record that blocked the partition was deleted with its topic.
-            self.aside.remove(partition);
+            self.policy.forget(partition);
         }
-        let next_offset =
-            self.aside.paused_at(partition).map_or(next_offset, |at| at.min(next_offset));
+        let next_offset = next_offset.min(self.policy.paused_at(partition));
         self.delivered.insert(partition.clone(), next_offset);
     }
 
-    fn forget(&mut self, partitions: &[TopicPartition]) {
-        for partition in partitions {
+    async fn revoke(&mut self, partitions: Vec<TopicPartition>) -> Result<(), Failure> {
+        for partition in &partitions {
             self.delivered.remove(partition);
             self.committed.remove(partition);
             self.topic_ids.remove(partition);
             self.gaps.remove(partition);
-            self.aside.remove(partition);
+            self.policy.forget(partition);
         }
         self.shown_at = None;
+        self.connector.send("revoked", |reply| SinkMessage::Revoked(partitions, reply)).await
     }
 
     fn is_flush_due(&self) -> bool {
-        self.context.sink_state().flush_due.is_some_and(|due| due <= self.run.now())
+        self.run.context.sink_state().flush_due.is_some_and(|due| due <= self.run.now())
     }
 
     /// Updates the task's problems and the sink's list of gaps. The first task shows the stored reports.
-    fn show_problems(&mut self) {
+    fn show_problems(&mut self, stall: Option<String>) {
         let (run, task) = (self.run, &self.run.task);
         let state = task.worker.state.borrow();
-        // A copy's sink has a state for each table instead.
-        let stall =
-            self.aside.stall(self.committed_at, run.now()).filter(|_| !self.context.has_tables());
-        if self.shown_at.replace(state.position) == Some(state.position) && stall.is_none() {
+        let shown = (state.position, stall.is_some());
+        if self.shown_at.replace(shown) == Some(shown) && stall.is_none() {
             return;
         }
-        let mut found = Vec::from_iter(self.aside.problems().map(|text| run.secrets.mask(&text)));
+        let mut found = Vec::from_iter(self.policy.problems());
         if task.id.index == 0 {
             found.extend(notes::reports(&state, &task.id.connector));
         }
@@ -268,93 +278,65 @@ impl<'a> Sink<'a> {
             .flat_map(|kind| kind.all(&state, &task.id.connector));
         let gaps = Vec::from_iter(gaps.map(|(topic, _)| topic.to_owned()));
         drop(state);
-        if !gaps.is_empty() && gaps != self.context.gaps() {
-            self.context.flush_within(Duration::ZERO);
+        if !gaps.is_empty() && gaps != self.run.context.gaps() {
+            self.run.context.flush_within(Duration::ZERO);
         }
-        self.context.sink_state().gaps = gaps;
-        task.progress().found = found;
-        task.update(|health| {
-            health.set_blocked(stall.map(|failure| run.secrets.mask(&failure.message)))
-        });
+        self.run.context.sink_state().gaps = gaps;
+        run.send(Message::Problems { found, stall });
     }
 
-    /// Pauses a partition, and counts its records from `offset` on as not delivered.
-    fn set_aside(&mut self, partition: &TopicPartition, offset: i64, failure: Failure) {
-        let is_paused = self.aside.paused_at(partition).is_some_and(|at| at <= offset);
-        let Some(next) = self.delivered.get_mut(partition).filter(|_| !is_paused) else {
-            return;
-        };
+    /// Pauses a partition, and counts its records from an offset on as not delivered.
+    fn pause(&mut self, at: (&TopicPartition, i64), failure: Failure, delay: Option<Duration>) {
+        let (partition, offset) = at;
+        let is_paused = self.policy.paused_at(partition) <= offset;
+        let Some(next) = self.delivered.get_mut(partition).filter(|_| !is_paused) else { return };
         let offset = offset.min(*next);
-        self.records =
-            self.records.saturating_sub(std::mem::replace(next, offset).abs_diff(offset));
-        self.consumer.seek(partition, odeon_client::Start::At(offset));
-        self.consumer.pause([partition]);
-        let (task, error) = (&self.run.task.id, self.run.secrets.mask(&failure.message));
-        if self.aside.pause(partition, offset, failure, self.run.now()) {
+        let undelivered = std::mem::replace(next, offset).abs_diff(offset) as usize;
+        self.policy.unflushed = self.policy.unflushed.saturating_sub(undelivered);
+        self.rewind(partition, offset);
+        let failure = failure.masked(&self.run.secrets);
+        let (task, error) = (&self.run.task.id, failure.message.clone());
+        if self.policy.pause((partition, offset), failure, delay, self.run.now()) {
             tracing::warn!(%task, %partition, offset, error, "sink task cannot write a partition, and pauses it");
         }
         self.shown_at = None;
     }
 
+    /// Has a partition fetched again from `offset`, once the policy allows it.
+    fn rewind(&mut self, partition: &TopicPartition, offset: i64) {
+        self.consumer.seek(partition, odeon_client::Start::At(offset));
+        self.consumer.pause([partition]);
+    }
+
     /// Applies the sink's calls of `TaskContext::set_aside`.
     fn apply_set_aside(&mut self) {
-        let calls = std::mem::take(&mut self.context.sink_state().set_aside);
+        let calls = take(&mut self.run.context.sink_state().set_aside);
         for (partition, offset, error) in calls {
-            self.set_aside(&partition, offset, error.into());
+            self.pause((&partition, offset), error.into(), None);
         }
-    }
-
-    async fn fail_if_all_aside(&mut self) -> Result<(), Failure> {
-        let assigned = self.consumer.assignment();
-        if self.aside.failure(&assigned).is_some() {
-            // The group's offsets then point at the unwritten records. The commit may also complete a retry.
-            self.flush().await?;
-        }
-        let Some(failure) = self.aside.failure(&assigned) else {
-            return Ok(());
-        };
-        self.forget(&assigned);
-        self.show_problems();
-        Err(failure)
-    }
-
-    /// Whether a record is delivered again when its partition is retried.
-    fn is_set_aside(&self, bad: &BadRecord) -> bool {
-        let partition =
-            bad.record.partition.map(|index| TopicPartition::new(bad.record.topic.clone(), index));
-        partition
-            .and_then(|one| self.aside.paused_at(&one))
-            .is_some_and(|at| Some(at) <= bad.offset)
     }
 
     fn is_caught_up(&self) -> bool {
         let is_fetched = |partition| {
-            self.consumer.high_watermark(partition).is_some()
-                || self.aside.paused_at(partition).is_some()
+            self.consumer.high_watermark(partition).is_some() || self.policy.is_paused(partition)
         };
         self.consumer.is_assigned() && self.consumer.assignment().iter().all(is_fetched)
     }
 
     async fn check_subscription(&mut self) -> Result<(), Failure> {
         let run = self.run;
-        let checking =
-            self.subscription.check(run, self.config, &self.client, &self.group.group_id);
+        let checking = self.subscription.check(run, self.config, &self.group.group_id);
         // A check that fails is repeated.
         if let Ok(Ok(true)) = clock::timeout(run.clock(), CHECK_TIMEOUT, checking).await {
             self.flush().await?;
             run.check_assignment().await?;
             let revoked = self.consumer.assignment();
-            self.consumer = self.client.consumer(self.config.consumer.config());
-            self.delivered.clear();
-            self.committed.clear();
-            self.topic_ids.clear();
-            self.gaps = Gaps::new(run, self.client.clone());
-            (self.aside, self.shown_at) = (SetAside::default(), None);
+            self.consumer = run.client.consumer(self.config.consumer.config());
             if !revoked.is_empty() {
-                self.connector.revoked(revoked).await?;
+                self.revoke(revoked).await?;
             }
             // A static member that only rejoined would keep its old assignment.
-            leave_group(run, &self.client, &self.group.group_id).await?;
+            leave_group(run).await?;
             self.subscribe();
         }
         Ok(())
@@ -366,7 +348,9 @@ impl<'a> Sink<'a> {
         while let Ok(change) = self.rebalances.try_recv() {
             match change {
                 Rebalance::Assigned(partitions) => {
-                    let mut starts = self.connector.assigned(partitions.clone()).await?;
+                    let assigned = partitions.clone();
+                    let message = |reply| SinkMessage::Assigned(assigned, reply);
+                    let mut starts = self.connector.send("assigned", message).await?;
                     starts.retain(|partition, _| partitions.contains(partition));
                     for (partition, offset) in &starts {
                         self.consumer.seek(partition, odeon_client::Start::At(*offset));
@@ -374,10 +358,7 @@ impl<'a> Sink<'a> {
                     moved.append(&mut starts);
                 }
                 // It is too late to commit. The next owner receives whatever the last flush left uncommitted.
-                Rebalance::Revoked(partitions) | Rebalance::Lost(partitions) => {
-                    self.forget(&partitions);
-                    self.connector.revoked(partitions).await?;
-                }
+                Rebalance::Revoked(lost) | Rebalance::Lost(lost) => self.revoke(lost).await?,
             }
         }
         Ok(moved)
@@ -400,30 +381,38 @@ impl<'a> Sink<'a> {
             self.committed.remove(&partition);
         }
         let (run, mut records) = (self.run, records.into_iter());
-        let poll_due = run.now() + self.call_timeout() / 3;
-        while let Some(next) = records.as_slice().first()
-            && self.aside.paused_at(&partition).is_none()
-        {
-            if run.is_stopping() || run.now() > poll_due {
-                // The group needs a poll to rebalance, so the rest is fetched again.
-                self.consumer.seek(&partition, odeon_client::Start::At(next.offset));
+        let poll_due = run.now() + self.policy.timeout / 3;
+        while let Some(first) = records.as_slice().first().map(|record| record.offset) {
+            // The group needs a poll to rebalance.
+            if self.policy.is_paused(&partition)
+                || *run.link.stopping.borrow()
+                || run.now() > poll_due
+            {
+                self.rewind(&partition, first.min(self.policy.paused_at(&partition)));
                 break;
             }
-            let first = next.offset;
-            let mut put = self.put(&mut records).await?;
-            if self.is_unbuffered && !tolerates(run) {
-                put.end_at(self.connector.take_rejected());
+            let batch = self.policy.next_batch(records.as_slice());
+            if batch.is_suspect && batch.rejection.is_none() && self.policy.unflushed > 0 {
+                self.flush().await?;
+                continue;
             }
-            self.records += put.delivered;
+            let Some(mut put) = self.put(&mut records, &batch).await? else { continue };
+            if !run.tolerates() && run.context.is_unbuffered() {
+                put.end_at(self.take_rejected());
+            }
             let next_offset = put.next_offset.unwrap_or(first);
+            self.policy.delivered(&partition, next_offset, put.delivered as usize);
             self.note_delivered(&partition, next_offset);
             self.apply_set_aside();
-            if put.has_changes {
-                Box::pin(self.gaps.check_capture(&partition)).await?;
+            match put.has_changes {
+                Some(true) => Box::pin(self.gaps.check_capture(&partition)).await?,
+                Some(false) => self.gaps.note_ordinary(&partition),
+                None => {}
             }
-            if let Some(bad) = put.bad.first().filter(|_| !tolerates(self.run)) {
-                if self.context.may_set_aside() {
-                    self.set_aside(&partition, bad.offset.unwrap_or(next_offset), bad.failure());
+            if let Some(bad) = put.bad.first().filter(|_| !run.tolerates()) {
+                if run.context.may_set_aside() {
+                    let offset = bad.offset.unwrap_or(next_offset);
+                    self.pause((&partition, offset), bad.failure(), None);
                     break;
                 }
                 // The records before it are committed, so that the group's offset points at the bad one.
@@ -431,51 +420,86 @@ impl<'a> Sink<'a> {
                 return Err(bad.failure());
             }
             self.skip(put.bad).await?;
-            if run.now() >= self.next_flush || self.records_until_flush() == 0 {
+            let is_full = batch.is_suspect || self.policy.records_until_flush() == 0;
+            if is_full || run.now() >= self.next_flush {
                 self.flush().await?;
             }
         }
         Ok(())
     }
 
-    /// How long a call may take before the task fails or loses its partitions.
-    fn call_timeout(&self) -> Duration {
-        self.run.config.call_timeout().min(self.group.rebalance_timeout)
-    }
-
-    fn records_until_flush(&self) -> usize {
-        let limit = self.run.task.progress().flush_limit;
-        limit.0.saturating_sub(self.records as usize)
-    }
-
-    /// Passes the sink as many of `records` as it can handle in time.
+    /// Takes a batch from `pending` and passes it to the sink. Returns `None` if it will be retried.
     async fn put(
         &mut self,
-        records: &mut std::vec::IntoIter<ConsumedRecord>,
-    ) -> Result<Put, Failure> {
-        let (run, most) = (self.run, self.config.consumer.max_records());
-        let (allowed, must_commit) =
-            locks::lock(&run.undecodable).next_batch(records.as_slice(), &self.committed);
-        if must_commit {
-            Box::pin(self.flush()).await?;
+        pending: &mut IntoIter<ConsumedRecord>,
+        batch: &Batch,
+    ) -> Result<Option<Put>, Failure> {
+        let (run, first) = (self.run, pending.as_slice()[0].clone());
+        if let Some(reason) = batch.rejection.clone() {
+            let next_offset = pending.next().filter(|_| run.tolerates()).map(|bad| bad.offset + 1);
+            let bad = vec![rejected(run, first, reason)];
+            return Ok(Some(Put { next_offset, bad, ..Put::default() }));
         }
-        let mut limit = run.task.progress().put_limit;
-        let count = self.records_until_flush().clamp(1, limit.0.min(most));
-        let batch: Vec<_> = records.take(count.min(allowed)).collect();
-        let (count, started) = (batch.len(), run.now());
-        let put = self.connector.put(batch).await;
+        let mut count =
+            batch.count.min(self.config.consumer.max_records()).min(run.connector.max_batch);
+        if let Some(misfit) = batch.misfit {
+            let suspects = pending.as_slice()[..count].to_vec();
+            count = self.connector.count_fitting(suspects, misfit).await?.max(1);
+        }
+        let end = pending.as_slice()[count - 1].offset + 1;
+        let is_kept = self.policy.keeps_batches();
+        let records = match is_kept {
+            true => pending.as_slice()[..count].to_vec(),
+            false => pending.take(count).collect(),
+        };
+        let started = run.now();
+        let put = self.connector.put(records, self.rejections.0.clone(), run.tolerates()).await;
         // Records that a transform has dropped say nothing about the sink's speed.
-        let count = put.as_ref().map_or(count, |put| put.delivered as usize);
-        limit.observe(count, run.now() - started, self.call_timeout(), put.is_ok());
-        run.task.progress().put_limit = limit;
-        put
+        let received = put.as_ref().map_or(count, |put| put.delivered as usize);
+        self.policy.timed(received, run.now() - started, put.is_ok());
+        let Err(failure) = put else {
+            pending.take(if is_kept { count } else { 0 }).for_each(drop);
+            return put.map(Some);
+        };
+        if run.connector.is_function && failure.cause != Cause::Infrastructure {
+            // Its earlier calls are durable, and the retry rejects the same records again.
+            self.take_rejected();
+            self.note_delivered(&first.partition, first.offset);
+            self.flush().await?;
+            run.context.count_event("failed_calls", 1);
+        }
+        match self.policy.put_failed(&first, (count, end), failure, run.now())? {
+            Retry::Wait(delay) => run.clock().sleep(delay).await,
+            Retry::Pause(delay, why) => {
+                // Only a restart gives the function a secret that has changed.
+                let resolved = run.task.worker.resolve(&run.task.record.config).await;
+                if resolved.is_ok_and(|now| now.properties != *run.context.properties()) {
+                    return Err(why);
+                }
+                self.pause((&first.partition, first.offset), why, Some(delay))
+            }
+        }
+        if !is_kept {
+            self.rewind(&first.partition, first.offset);
+            *pending = IntoIter::default();
+        }
+        Ok(None)
     }
 
-    /// Handles `bad` and the records that the sink has rejected.
+    /// The records that the sink has rejected since the last call.
+    fn take_rejected(&mut self) -> Vec<BadRecord> {
+        let all = std::iter::from_fn(|| self.rejections.1.try_recv().ok());
+        all.map(|(record, reason)| rejected(self.run, record, reason)).collect()
+    }
+
+    /// Handles `bad` and the records that the sink has rejected, except those that a retry delivers again.
     async fn skip(&mut self, mut bad: Vec<BadRecord>) -> Result<(), Failure> {
         let run = self.run;
-        bad.append(&mut self.connector.take_rejected());
-        bad.retain(|bad| !self.is_set_aside(bad));
+        bad.append(&mut self.take_rejected());
+        bad.retain(|BadRecord { record, offset, .. }| {
+            let partition = record.partition.map(|at| TopicPartition::new(&*record.topic, at));
+            partition.is_none_or(|partition| *offset < Some(self.policy.paused_at(&partition)))
+        });
         for bad in bad {
             if let Some((letter, producer)) =
                 self.errors.handle(run, bad)?.zip(self.dead_letters.as_ref())
@@ -491,7 +515,7 @@ impl<'a> Sink<'a> {
     }
 
     async fn await_dead_letters(&mut self) -> Result<(), Failure> {
-        let pending = std::mem::take(&mut self.pending_dead_letters);
+        let pending = take(&mut self.pending_dead_letters);
         let acknowledged = async {
             for mut delivery in pending {
                 delivery.wait().await?;
@@ -504,18 +528,19 @@ impl<'a> Sink<'a> {
     /// Has the sink flush, and commits what it reports as safe.
     async fn flush(&mut self) -> Result<(), Failure> {
         let run = self.run;
-        if self.delivered == self.committed && !self.is_flush_due() {
+        if self.delivered == self.committed && self.policy.unflushed == 0 && !self.is_flush_due() {
             return Ok(());
         }
-        self.context.sink_state().flush_due.take_if(|due| *due <= run.now());
-        let (count, timeout, started) = (self.records as usize, self.call_timeout(), run.now());
-        let flushed = self.connector.flush(self.delivered.clone()).await;
-        let (elapsed, has_succeeded) = (run.now() - started, flushed.is_ok());
-        run.task.progress().flush_limit.observe(count, elapsed, timeout, has_succeeded);
-        let mut safe = flushed?;
+        self.run.context.sink_state().flush_due.take_if(|due| *due <= run.now());
+        let (offsets, started) = (self.delivered.clone(), run.now());
+        let flushed = match run.connector.is_function {
+            true => Ok(offsets),
+            false => self.connector.send("flush", |reply| SinkMessage::Flush(offsets, reply)).await,
+        };
+        let mut safe = self.policy.flushed(flushed, &self.delivered, run.now() - started)?;
         self.apply_set_aside();
         for (partition, offset) in &mut safe {
-            *offset = self.aside.paused_at(partition).map_or(*offset, |at| at.min(*offset));
+            *offset = self.policy.paused_at(partition).min(*offset);
         }
         self.next_flush =
             run.now() + Duration::from_millis(self.config.keys.odeon_flush_interval_ms);
@@ -539,17 +564,17 @@ impl<'a> Sink<'a> {
         });
         if !current.is_empty() {
             run.kafka("commit offsets", self.consumer.commit_at(current)).await?;
-            self.committed_at = run.now();
         }
         // This includes a deleted topic's offsets, which would otherwise be flushed again at every interval.
-        self.committed.append(&mut safe);
-        self.aside.committed(&self.committed);
+        if !safe.is_empty() {
+            self.committed.append(&mut safe);
+            self.policy.committed(&self.committed, run.now());
+        }
         self.shown_at = None;
-        let (records, skipped) =
-            (std::mem::take(&mut self.records), std::mem::take(&mut self.errors.skipped));
-        if records + skipped > 0 {
-            let now_ms = run.clock().now_ms();
-            run.task.update(|health| health.committed(records, skipped, None, now_ms));
+        self.records += take(&mut self.policy.unflushed) as u64;
+        // A sink that has only buffered the same records again has not recovered.
+        if self.records + self.errors.skipped > 0 && self.policy.failures == 0 {
+            run.committed(take(&mut self.records), take(&mut self.errors.skipped), None);
         }
         Ok(())
     }

@@ -4,8 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use odeon_client::{
-    Client, ClientError, ConfigResource, ConsumerConfig, ErrorCode, Isolation, OffsetReset,
-    OffsetSpec, Start, TopicPartition,
+    Client, ClientError, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Start, TopicPartition,
 };
 use tokio::sync::mpsc;
 
@@ -14,24 +13,20 @@ use super::run::Run;
 use crate::api::{Bookmark, ConnectError, LogState, Signal, SinkRequest, copies};
 use crate::control::Entry;
 use crate::failure::{Cause, Failure};
-use crate::limits::{MAX_PINS, MAX_QUEUED_SIGNALS};
+use crate::limits::{MAX_ALL_PINS, MAX_PINS, MAX_QUEUED_SIGNALS};
 use crate::topics;
 
 const POLL_WAIT: Duration = Duration::from_millis(500);
 
-pub(super) async fn serve(
-    run: &Run,
-    client: &Client,
-    mut requests: mpsc::Receiver<SinkRequest>,
-) -> Infallible {
+pub(super) async fn serve(run: &Run, mut requests: mpsc::Receiver<SinkRequest>) -> Infallible {
     let retriable = |failure: Failure| ConnectError::retriable(failure.message);
     while let Some(request) = requests.recv().await {
         match request {
             SinkRequest::Inspect(partition, record, reply) => {
-                reply.send(log_state(run, client, &partition, record).await.map_err(retriable));
+                reply.send(log_state(run, &partition, record).await.map_err(retriable));
             }
             SinkRequest::CountPartitions(topic, reply) => {
-                reply.send(partition_count(run, client, &topic).await.map_err(retriable));
+                reply.send(partition_count(run, &topic).await.map_err(retriable));
             }
             SinkRequest::Report(topic, text, reply) => {
                 reply.send(Note::Report.report(run, &topic, &text).await.map_err(retriable));
@@ -50,9 +45,9 @@ pub(super) async fn serve(
     std::future::pending().await
 }
 
-async fn partition_count(run: &Run, client: &Client, topic: &str) -> Result<usize, Failure> {
+async fn partition_count(run: &Run, topic: &str) -> Result<usize, Failure> {
     run.rights.check_read(topic)?;
-    run.kafka("look up a topic", topics::partition_count(client, topic)).await
+    run.kafka("look up a topic", topics::partition_count(&run.client, topic)).await
 }
 
 async fn signal_source(run: &Run, signal: String) -> Result<(), Failure> {
@@ -61,7 +56,7 @@ async fn signal_source(run: &Run, signal: String) -> Result<(), Failure> {
     let missing = || failed("the copy has no source connector");
     let copy = copies::of_sink(&run.task.id.connector).zip(sink.config.get("copy.id"));
     let (copy, id) = copy.ok_or_else(missing)?;
-    let name = format!("copy-{copy}-source");
+    let name = copies::source_name(copy);
     let source = worker.state.borrow().connectors.get(&name).cloned();
     let source = source.filter(|one| one.config.get("copy.id") == Some(id)).ok_or_else(missing)?;
     run.rights.check_alter_connector(&name)?;
@@ -91,71 +86,47 @@ async fn pin(run: &Run, subject: String, value: String) -> Result<String, Failur
         return Ok(value);
     }
     let is_own = |other: &&String| other.split(':').next() == subject.split(':').next();
-    let is_full = worker.state.borrow().pins_of(connector).filter(is_own).count() >= MAX_PINS;
+    let is_full = worker.state.borrow().pins_of(connector).filter(is_own).count() >= MAX_PINS
+        || worker.state.borrow().pins_of(connector).count() >= MAX_ALL_PINS;
     if is_full {
         tracing::warn!(
             connector,
             subject,
-            "the sink has stored its limit of {MAX_PINS} values of this kind, so it may miss a change of this one"
+            "the sink has stored its limit of {MAX_PINS} values of this kind or {MAX_ALL_PINS} in all, so it may \
+             miss a change of this one"
         );
     } else {
-        let entries = [Entry::Pin(connector.clone(), subject, Some(value.clone()))];
-        run.kafka("write to the control topic", worker.write(&entries)).await?;
+        run.write_control(&[Entry::Pin(connector.clone(), subject, Some(value.clone()))]).await?;
     }
     Ok(value)
 }
 
 async fn log_state(
     run: &Run,
-    client: &Client,
     partition: &TopicPartition,
     record: Option<Bookmark>,
 ) -> Result<LogState, Failure> {
     run.rights.check_read(&partition.topic)?;
     let what = format!("read the log of {partition}");
-    let state = run.kafka(&what, inspect(client, partition, record)).await?;
-    state.ok_or_else(|| {
-        Failure::new(Cause::Infrastructure, format!("failed to {what}: it has no offsets"))
-    })
-}
-
-async fn inspect(
-    client: &Client,
-    partition: &TopicPartition,
-    record: Option<Bookmark>,
-) -> Result<Option<LogState>, ClientError> {
-    let admin = client.admin();
-    let described = Box::pin(admin.describe_topics(&[&partition.topic])).await?.pop();
-    let topic = described.map(|(_, topic)| topic).transpose()?;
-    let start = find(client, partition, OffsetSpec::Earliest).await?;
-    let end = find(client, partition, OffsetSpec::Latest).await?;
-    let (Some(topic), Some(start), Some(end)) = (topic, start, end) else {
-        return Ok(None);
-    };
-    let lineages = Box::pin(admin.lineages(&[&*topic])).await?;
+    let described = run.kafka(&what, run.client.admin().describe_topics(&[&partition.topic])).await;
+    let missing = || Failure::new(Cause::Infrastructure, format!("{partition} does not exist"));
+    let topic = described?.pop().ok_or_else(missing)?.1?;
+    let start = run.find_offsets(vec![partition.clone()], OffsetSpec::Earliest).await?[partition];
+    let end = run.find_offsets(vec![partition.clone()], OffsetSpec::Latest).await?[partition];
+    let lineages = run.lineages(&[&topic]).await?;
     let has_record = match record {
         Some(record) if record.offset >= end => Some(false),
         Some(record) if record.offset >= start => {
-            Box::pin(has_record(client, partition, record)).await?
+            run.kafka(&what, has_record(&run.client, partition, record)).await?
         }
         _ => None,
     };
-    Ok(Some(LogState {
+    Ok(LogState {
         topic_id: lineages.origin(topic.id).to_string(),
         may_be_copy: lineages.check_known(topic.id).is_err(),
         offsets: start..end,
         has_record,
-    }))
-}
-
-async fn find(
-    client: &Client,
-    partition: &TopicPartition,
-    spec: OffsetSpec,
-) -> Result<Option<i64>, ClientError> {
-    let wanted = [(partition.clone(), spec)].into();
-    let mut found = client.admin().list_offsets(&wanted, Isolation::ReadUncommitted).await?;
-    Ok(found.remove(partition).flatten().map(|found| found.offset))
+    })
 }
 
 async fn has_record(
@@ -187,12 +158,7 @@ async fn has_record(
 }
 
 async fn may_be_compacted(client: &Client, topic: &str) -> Result<bool, ClientError> {
-    let (admin, topic) = (client.admin(), ConfigResource::Topic(topic.into()));
-    match Box::pin(admin.describe_configs(&topic)).await {
-        Ok(settings) => Ok(!settings
-            .iter()
-            .any(|one| one.name == "cleanup.policy" && one.value.as_deref() == Some("delete"))),
-        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(true),
-        Err(error) => Err(error),
-    }
+    let all = topics::settings(client, &[topic], &["cleanup.policy"]).await?;
+    let policy = all.get(topic).and_then(|settings| settings.get("cleanup.policy"));
+    Ok(policy.is_none_or(|policy| policy != "delete"))
 }

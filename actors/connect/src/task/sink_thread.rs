@@ -1,24 +1,15 @@
 //! The calls into a sink, with the converters and transforms that run on its thread.
 
-use std::sync::{Arc, Mutex};
+use odeon_client::ConsumedRecord;
+use odeon_connect_data::Misfit;
 
-use futures_util::future::BoxFuture;
-use odeon_client::{ConsumedRecord, TopicPartition};
-use odeon_kernel::locks;
-use tokio::sync::mpsc;
+use super::bad_records::BadRecord;
+use super::pipeline::PipelineError;
+use super::thread::{Call, PluginThread};
+use crate::api::{Rejections, SinkMessage, SinkRecord};
 
-use super::bad_records::{BadRecord, tolerates};
-use super::pipeline::{PipelineError, RecordError};
-use super::run::Run;
-use super::thread::{PluginThread, Plugins};
-use super::undecodable::Undecodable;
-use crate::api::{Offsets, Rejections, SinkMessage, SinkRecord};
-use crate::failure::Failure;
-
-type Call<T> = BoxFuture<'static, Result<T, Failure>>;
-
-/// The result of [`SinkThread::put`].
-#[derive(Debug)]
+/// The result of [`PluginThread::put`].
+#[derive(Debug, Default)]
 pub(super) struct Put {
     /// The records that reached the sink.
     pub(super) delivered: u64,
@@ -26,8 +17,8 @@ pub(super) struct Put {
     pub(super) next_offset: Option<i64>,
     /// Without `errors.tolerance=all` there is at most one, and nothing after it was delivered.
     pub(super) bad: Vec<BadRecord>,
-    /// Whether the records are a table's change events.
-    pub(super) has_changes: bool,
+    /// Whether the records are a table's change events, unless all are tombstones.
+    pub(super) has_changes: Option<bool>,
 }
 
 impl Put {
@@ -43,47 +34,19 @@ impl Put {
     }
 }
 
-pub(super) struct SinkThread {
-    pub(super) thread: PluginThread<SinkMessage>,
-    rejections: Rejections,
-    rejected: mpsc::UnboundedReceiver<(ConsumedRecord, String)>,
-    class: Arc<str>,
-    tolerates: bool,
-    undecodable: Arc<Mutex<Undecodable>>,
-}
-
-impl SinkThread {
-    pub(super) fn new(run: &Run, thread: PluginThread<SinkMessage>) -> Self {
-        let (rejections, rejected) = mpsc::unbounded_channel();
-        Self {
-            thread,
-            rejections,
-            rejected,
-            class: run.config.common.connector_class.as_str().into(),
-            tolerates: tolerates(run),
-            undecodable: Arc::clone(&run.undecodable),
-        }
-    }
-
+impl PluginThread<SinkMessage> {
     /// Delivers records of one partition.
-    pub(super) fn put(&self, consumed: Vec<ConsumedRecord>) -> Call<Put> {
-        let (rejections, tolerates) = (self.rejections.clone(), self.tolerates);
-        let undecodable = Arc::clone(&self.undecodable);
-        if let [record] = &consumed[..]
-            && let Some(message) = locks::lock(&undecodable).error_of(record)
-        {
-            let error = RecordError { stage: "TASK_PUT", class: Arc::clone(&self.class), message };
-            let bad = vec![BadRecord::consumed(record.clone(), error)];
-            let next_offset = tolerates.then_some(record.offset + 1);
-            let put = Put { delivered: 0, next_offset, bad, has_changes: false };
-            return Box::pin(std::future::ready(Ok(put)));
-        }
-        self.thread.call("put", move |plugins| {
+    pub(super) fn put(
+        &self,
+        batch: Vec<ConsumedRecord>,
+        rejections: Rejections,
+        tolerates: bool,
+    ) -> Call<Put> {
+        self.call("put", move |plugins| {
             Box::pin(async move {
-                let (mut records, mut bad) = (Vec::with_capacity(consumed.len()), Vec::new());
-                let mut next_offset = None;
+                let (mut records, mut put) = (Vec::with_capacity(batch.len()), Put::default());
                 plugins.pipeline.start_batch();
-                for original in consumed {
+                for original in batch {
                     let after = original.offset + 1;
                     match plugins.pipeline.decode(&original) {
                         Ok(Some(record)) => {
@@ -92,69 +55,32 @@ impl SinkThread {
                         Ok(None) => {}
                         Err(PipelineError::Task(failure)) => return Err(failure),
                         Err(PipelineError::Record(error)) => {
-                            bad.push(BadRecord::consumed(original, error))
+                            put.bad.push(BadRecord::consumed(original, error))
                         }
                     }
-                    if !tolerates && !bad.is_empty() {
+                    if !tolerates && !put.bad.is_empty() {
                         break;
                     }
-                    next_offset = Some(after);
+                    put.next_offset = Some(after);
                 }
-                let delivered = records.len() as u64;
+                put.delivered = records.len() as u64;
                 if !records.is_empty() {
-                    call_put(plugins, records, &undecodable).await?;
+                    plugins.connector.call(|reply| SinkMessage::Put(records, reply)).await?;
                 }
-                let has_changes = plugins.pipeline.has_changes == Some(true);
-                Ok(Put { delivered, next_offset, bad, has_changes })
+                Ok(Put { has_changes: plugins.pipeline.has_changes, ..put })
             })
         })
     }
 
-    pub(super) fn flush(&self, offsets: Offsets) -> Call<Offsets> {
-        self.thread.call("flush", |plugins| {
-            Box::pin(plugins.connector.call(|reply| SinkMessage::Flush(offsets, reply)))
+    /// Counts the records before the first whose value does not fit the sink's type.
+    pub(super) fn count_fitting(&self, batch: Vec<ConsumedRecord>, misfit: Misfit) -> Call<usize> {
+        self.call("converter", move |plugins| {
+            plugins.pipeline.start_batch();
+            let fitting = batch.iter().take_while(|original| {
+                let decoded = plugins.pipeline.decode(original).ok().flatten();
+                decoded.is_none_or(|record| misfit.fits(&record.value.value))
+            });
+            Box::pin(std::future::ready(Ok(fitting.count())))
         })
     }
-
-    pub(super) fn assigned(&self, partitions: Vec<TopicPartition>) -> Call<Offsets> {
-        self.thread.call("assigned", |plugins| {
-            Box::pin(plugins.connector.call(|reply| SinkMessage::Assigned(partitions, reply)))
-        })
-    }
-
-    pub(super) fn revoked(&self, partitions: Vec<TopicPartition>) -> Call<()> {
-        self.thread.call("revoked", |plugins| {
-            Box::pin(plugins.connector.call(|reply| SinkMessage::Revoked(partitions, reply)))
-        })
-    }
-
-    /// The records that the sink has rejected since the last call.
-    pub(super) fn take_rejected(&mut self) -> Vec<BadRecord> {
-        let rejected = std::iter::from_fn(|| self.rejected.try_recv().ok());
-        let bad = |(record, message)| {
-            let (stage, class) = ("TASK_PUT", Arc::clone(&self.class));
-            BadRecord::consumed(record, RecordError { stage, class, message })
-        };
-        rejected.map(bad).collect()
-    }
-}
-
-/// Calls the sink, and notes the suspects if it could not decode a record.
-async fn call_put(
-    plugins: &mut Plugins<SinkMessage>,
-    records: Vec<SinkRecord>,
-    undecodable: &Mutex<Undecodable>,
-) -> Result<(), Failure> {
-    let kept = locks::lock(undecodable).records_to_keep(records.len());
-    let batch: Vec<_> = records[..kept].iter().map(SinkRecord::original).cloned().collect();
-    let result = plugins.connector.call(|reply| SinkMessage::Put(records, reply)).await;
-    if let Err(Failure { misfit: Some(misfit), message, .. }) = &result {
-        let mut misfits = batch.clone();
-        misfits.retain(|original| {
-            let decoded = plugins.pipeline.decode(original);
-            matches!(decoded, Ok(Some(record)) if !misfit.fits(&record.value.value))
-        });
-        locks::lock(undecodable).failed(&batch, &misfits, message);
-    }
-    result
 }

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use odeon_client::{Client, OffsetSpec, TopicPartition};
+use odeon_client::{OffsetSpec, TopicPartition};
 
 use super::coverage::Snapshot;
-use super::gaps::find_offsets;
 use super::notes::Note;
 use super::run::Run;
-use crate::api::TaskContext;
 use crate::failure::Failure;
 use crate::topics;
 
@@ -20,17 +18,12 @@ pub(super) struct Snapshots {
 
 impl Snapshots {
     /// Applies the source's calls of `note_snapshot`. It must precede the writing of each batch.
-    pub(super) async fn update(
-        &mut self,
-        run: &Run,
-        client: &Client,
-        context: &TaskContext,
-    ) -> Result<(), Failure> {
-        let calls = std::mem::take(&mut context.obstacles().snapshots);
+    pub(super) async fn update(&mut self, run: &Run) -> Result<(), Failure> {
+        let calls = std::mem::take(&mut run.context.obstacles().snapshots);
         for (name, is_complete) in calls {
             if is_complete {
                 self.complete.extend(self.running.remove_entry(&name));
-            } else if let Some(snapshot) = Box::pin(at_end(run, client, &name)).await? {
+            } else if let Some(snapshot) = Box::pin(at_end(run, &name)).await? {
                 self.running.insert(name, snapshot);
             }
         }
@@ -48,17 +41,15 @@ impl Snapshots {
 }
 
 /// A snapshot that starts at the topic's end, if the topic exists.
-async fn at_end(run: &Run, client: &Client, name: &str) -> Result<Option<Snapshot>, Failure> {
-    let mut existing = run.kafka("look up a topic", topics::existing(client, &[name])).await?;
+async fn at_end(run: &Run, name: &str) -> Result<Option<Snapshot>, Failure> {
+    let mut existing = run.kafka("look up a topic", topics::existing(&run.client, &[name])).await?;
     let Some(topic) = existing.remove(name) else {
         return Ok(None);
     };
-    let lineages =
-        run.kafka("read a topic's settings", client.admin().lineages(&[&*topic])).await?;
+    let lineages = run.lineages(&[&topic]).await?;
     let indexes = (0..).take(topic.partitions.len());
     let partitions = Vec::from_iter(indexes.map(|index| TopicPartition::new(name, index)));
-    let starts =
-        find_offsets(run, client, partitions, OffsetSpec::Latest).await?.into_values().collect();
+    let starts = run.find_offsets(partitions, OffsetSpec::Latest).await?.into_values().collect();
     Ok(Some(Snapshot { topic_id: lineages.origin(topic.id).to_string(), starts }))
 }
 

@@ -4,26 +4,27 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, try_join};
+use futures_util::future::try_join;
 use odeon_client::{
-    Client, ClientError, Record, Transaction, TransactionalConfig, TransactionalProducer,
+    ClientError, Record, RetryAfter, RetryHint, Transaction, TransactionalConfig,
+    TransactionalProducer,
 };
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Backoff, clock};
 
-use super::bad_records::{ErrorHandler, tolerates};
+use super::bad_records::ErrorHandler;
 use super::destinations::Destinations;
+use super::message::Message;
 use super::run::Run;
 use super::signals::Signals;
-use super::source_thread::{Encoded, SourceThread};
-use super::thread::PluginThread;
-use crate::api::{SourceMessage, TaskContext};
+use super::source_thread::Encoded;
+use super::thread::{Call, PluginThread};
+use crate::api::SourceMessage;
 use crate::config::connector::SourceConfig;
 use crate::config::keys::Boundary;
 use crate::failure::Failure;
 use crate::plugin::Start;
 use crate::positions::{self, End, Positions, Stored};
-use crate::topics;
 
 /// How long a transaction stays open while records keep coming.
 const TRANSACTION_LENGTH: Duration = Duration::from_millis(250);
@@ -41,14 +42,14 @@ pub(super) async fn run(
     start: &Start<SourceMessage>,
     config: &SourceConfig,
 ) -> Result<(), Failure> {
-    let Some(opened) = run.unless_stopping(Box::pin(open(run, start, config))).await else {
+    let Some(opened) = run.link.unless_stopping(Box::pin(open(run, start, config))).await else {
         return Ok(());
     };
     let (mut source, mut producer) = opened?;
-    run.task.update(super::health::Health::opened);
+    run.send(Message::Opened);
     let signals = Arc::clone(&source.signals);
     let producing = async {
-        while let Some(batch) = run.unless_stopping(source.next_batch()).await {
+        while let Some(batch) = run.link.unless_stopping(source.next_batch()).await {
             source.transaction(&mut producer, batch?).await?;
         }
         Ok(())
@@ -63,7 +64,12 @@ pub(super) async fn run(
         drop(clock::timeout(run.clock(), ABORT_TIMEOUT, Box::pin(producer.close())).await);
         return ended;
     }
-    source.connector.close(source.committed.into_vec()).await
+    let last = source.committed.into_vec();
+    if !last.is_empty() {
+        // The call is queued now, after the poll in progress. `close` waits for it.
+        drop(source.connector.send("committed", |reply| SourceMessage::Committed(last, reply)));
+    }
+    source.connector.close(SourceMessage::Close).await
 }
 
 async fn open<'a>(
@@ -72,10 +78,9 @@ async fn open<'a>(
     config: &'a SourceConfig,
 ) -> Result<(Source<'a>, TransactionalProducer), Failure> {
     let (task, worker) = (&run.task, &run.task.worker);
-    let client = run.client("producer", run.config.producer.client_id.as_ref()).await?;
     let topic = &task.record.offsets_topic;
-    run.kafka("create the offsets topic", worker.ensure_offsets_topic(&client, topic)).await?;
-    let errors = ErrorHandler::new(run, &client).await?;
+    run.kafka("create the offsets topic", worker.ensure_offsets_topic(&run.client, topic)).await?;
+    let errors = ErrorHandler::new(run).await?;
     let read_positions = || {
         run.kafka("read the positions", worker.positions(topic, &task.id.connector, End::Confirmed))
     };
@@ -91,30 +96,22 @@ async fn open<'a>(
         producer: run.config.producer.config(),
         ..TransactionalConfig::new(worker.transactional_id(&task.id))
     };
-    let producer = run
-        .kafka(
-            "initialize the transactional producer",
-            client.transactional_producer(transactional),
-        )
-        .await?;
+    let initializing = run.client.transactional_producer(transactional);
+    let producer = run.kafka("initialize the transactional producer", initializing).await?;
     let ((), positions) = try_join(run.confirm_assignment(), read_positions()).await?;
     let positions = Stored::readable(too_early.unwrap_or(positions)).map_err(Failure::fatal)?;
 
-    let context = run.context();
-    let signals = Arc::new(Signals::new(run, client.clone(), context.clone()));
-    let positioned = context.clone().with_positions(signals.committed(positions));
-    let destinations = Destinations::new(run, config, client.clone(), context.clone());
-    let thread = PluginThread::open(run, start, positioned).await?;
-    let connector = SourceThread::new(run, thread, context.clone());
+    let signals = Arc::new(Signals::new(run));
+    let positioned = run.context.clone().with_positions(signals.committed(positions));
     let source = Source {
         run,
         config,
-        client,
-        connector,
-        context,
+        destinations: Destinations::new(run, config),
+        connector: PluginThread::open(run, start, positioned).await?,
         errors,
-        destinations,
         signals,
+        interval: run.connector.interval_of(&run.context)?,
+        next_poll: Duration::ZERO,
         poll: None,
         committed: Positions::default(),
         known_topics: BTreeSet::new(),
@@ -125,34 +122,56 @@ async fn open<'a>(
 struct Source<'a> {
     run: &'a Run,
     config: &'a SourceConfig,
-    client: Client,
-    connector: SourceThread,
-    context: TaskContext,
+    connector: PluginThread<SourceMessage>,
+    /// The least time between the starts of two polls.
+    interval: Duration,
+    next_poll: Duration,
     errors: ErrorHandler,
     destinations: Destinations<'a>,
     signals: Arc<Signals<'a>>,
     /// The poll in progress. There is at most one, which bounds the bytes in flight.
-    poll: Option<BoxFuture<'static, Result<Encoded, Failure>>>,
+    poll: Option<Call<Encoded>>,
     /// Committed positions that the connector has not been notified of.
     committed: Positions,
     known_topics: BTreeSet<Arc<str>>,
 }
 
 impl Source<'_> {
-    fn start_poll(&mut self) -> &mut BoxFuture<'static, Result<Encoded, Failure>> {
-        let (connector, committed) = (&self.connector, &mut self.committed);
-        self.poll.get_or_insert_with(|| connector.poll(std::mem::take(committed).into_vec()))
+    fn start_poll(&mut self) -> &mut Call<Encoded> {
+        self.poll.get_or_insert_with(|| {
+            self.next_poll = self.run.now() + self.interval;
+            self.connector.poll(self.run, std::mem::take(&mut self.committed).into_vec())
+        })
     }
 
     /// The result of the poll in progress, or of a new one. Cancel safe.
     async fn polled(&mut self) -> Result<Encoded, Failure> {
+        let wait = self.next_poll.saturating_sub(self.run.now());
+        if self.poll.is_none() && !wait.is_zero() {
+            let committed = std::mem::take(&mut self.committed).into_vec();
+            if !committed.is_empty() {
+                let message = |reply| SourceMessage::Committed(committed, reply);
+                self.connector.send("committed", message).await?;
+            }
+            let ended = clock::timeout(self.run.clock(), wait, self.connector.ended()).await;
+            ended.map_or(Ok(()), Err)?;
+        }
         let polled = self.start_poll().await;
         self.poll = None;
-        let batch = polled?;
+        // A retry keeps to the interval, unless that is too short to replace the backoff.
+        let delay =
+            Some(self.interval.min(RetryAfter::MAX_DELAY)).filter(|delay| delay.as_secs() > 0);
+        let batch = polled.map_err(|failure| Failure {
+            hint: failure.delay().or(delay).map(RetryHint::After),
+            ..failure
+        })?;
+        if batch.has_items && self.run.connector.polls_until_empty {
+            self.next_poll = Duration::ZERO;
+        }
         // Nothing of the batch may be written, because its positions are past the bad record.
         match batch.bad.first() {
-            Some(bad) if tolerates(self.run) => {
-                self.context.note_skipped(&bad.record.topic);
+            Some(bad) if self.run.tolerates() => {
+                self.run.context.note_skipped(&bad.record.topic);
                 Ok(batch)
             }
             Some(bad) => Err(bad.failure()),
@@ -169,7 +188,7 @@ impl Source<'_> {
             if !batch.is_empty {
                 return Ok(batch);
             }
-            self.run.task.update(|health| health.idle(batch.lag));
+            self.run.send(Message::Idle { lag: batch.lag });
             self.run.clock().sleep(backoff.next_delay()).await;
         }
     }
@@ -206,7 +225,9 @@ impl Source<'_> {
             lag = batch.lag.or(lag);
             if !batch.is_empty {
                 // The connector reads on while this batch is written.
-                self.start_poll();
+                if run.now() >= self.next_poll {
+                    self.start_poll();
+                }
                 self.write(&transaction, batch).await?;
             } else if keys.transaction_boundary == Some(Boundary::Interval) {
                 run.clock().sleep(IDLE_BACKOFF.max.min(deadline.saturating_sub(run.now()))).await;
@@ -219,7 +240,7 @@ impl Source<'_> {
             }
             // Without an interval, records do not wait for a connector that waits for more.
             let left = keys.transaction_boundary.map_or(left.min(POLL_LINGER), |_| left);
-            match run.unless_stopping(clock::timeout(run.clock(), left, self.polled())).await {
+            match run.link.unless_stopping(clock::timeout(run.clock(), left, self.polled())).await {
                 Some(Ok(Ok(next))) => batch = next,
                 Some(Ok(Err(failed))) => {
                     failure = Err(failed);
@@ -236,8 +257,7 @@ impl Source<'_> {
             .await?;
         run.kafka("commit a transaction", transaction.commit()).await?;
         self.committed.extend(self.signals.committed(positions.into_vec()));
-        let (skipped, now_ms) = (std::mem::take(&mut self.errors.skipped), run.clock().now_ms());
-        run.task.update(|health| health.committed(records, skipped, lag, now_ms));
+        run.committed(records, std::mem::take(&mut self.errors.skipped), lag);
         Box::pin(self.destinations.committed()).await?;
         failure
     }
@@ -249,30 +269,21 @@ impl Source<'_> {
     ) -> Result<(), Failure> {
         let (run, mut records) = (self.run, batch.records);
         for same_topic in records.chunk_by(|a, b| a.topic == b.topic) {
-            self.prepare_topic(&same_topic[0].topic).await?;
+            let topic = &same_topic[0].topic;
+            run.rights.check_write(topic)?;
+            run.task.used_topic(topic);
+            if !self.known_topics.contains(topic) {
+                self.destinations.create(topic).await?;
+                self.known_topics.insert(Arc::clone(topic));
+            }
+        }
+        if self.known_topics.len() >= MAX_KNOWN_TOPICS {
+            self.known_topics.clear();
         }
         for bad in batch.bad {
             records.extend(self.errors.handle(run, bad)?);
         }
         run.kafka("write records", enqueue(transaction, records)).await
-    }
-
-    /// Creates a topic at its first record, if the connector has a rule for it.
-    async fn prepare_topic(&mut self, topic: &Arc<str>) -> Result<(), Failure> {
-        let run = self.run;
-        run.rights.check_write(topic)?;
-        run.task.used_topic(topic);
-        if self.known_topics.contains(topic) || !run.task.worker.config.keys.topic_creation_enable {
-            return Ok(());
-        }
-        if let Some(new) = self.config.topic_creation.topic(topic) {
-            run.kafka("create a topic", topics::ensure(&self.client, new)).await?;
-        }
-        if self.known_topics.len() >= MAX_KNOWN_TOPICS {
-            self.known_topics.clear();
-        }
-        self.known_topics.insert(Arc::clone(topic));
-        Ok(())
     }
 }
 

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use odeon_client::Record;
 
-use super::bad_records::{BadRecord, tolerates};
-use super::pipeline::{PipelineError, RecordError};
+use super::bad_records::BadRecord;
+use super::handle::Task;
+use super::pipeline::{Pipeline, PipelineError, RecordError};
 use super::run::Run;
-use super::thread::PluginThread;
-use super::{Pipeline, Task};
+use super::thread::{Call, PluginThread};
 use crate::api::{Position, SourceBatch, SourceItem, SourceMessage, TaskContext};
 use crate::config::{TOPIC_NAME_RULE, is_topic_name};
 use crate::failure::Failure;
@@ -25,6 +24,8 @@ pub(super) struct Encoded {
     pub(super) lag: Option<u64>,
     /// Whether the source returned neither records nor positions.
     pub(super) is_empty: bool,
+    /// Whether it returned records, even if transforms dropped them.
+    pub(super) has_items: bool,
 }
 
 /// A record before transforms.
@@ -45,7 +46,6 @@ impl Origin {
 }
 
 /// What a record must satisfy to be produced.
-#[derive(Clone)]
 struct Rules {
     task: Arc<Task>,
     context: TaskContext,
@@ -55,56 +55,26 @@ struct Rules {
     keeps_originals: bool,
 }
 
-pub(super) struct SourceThread {
-    pub(super) thread: PluginThread<SourceMessage>,
-    rules: Rules,
-}
-
-impl SourceThread {
-    pub(super) fn new(
-        run: &Run,
-        thread: PluginThread<SourceMessage>,
-        context: TaskContext,
-    ) -> Self {
+impl PluginThread<SourceMessage> {
+    /// Starts a poll, after reporting `committed` to the source.
+    pub(super) fn poll(&self, run: &Run, committed: Vec<Position>) -> Call<Encoded> {
         let rules = Rules {
             task: Arc::clone(&run.task),
-            context,
+            context: run.context.clone(),
             class: run.config.common.connector_class.as_str().into(),
             max_bytes: run.config.producer.config().max_request_bytes,
-            keeps_originals: tolerates(run),
+            keeps_originals: run.tolerates(),
         };
-        Self { thread, rules }
-    }
-
-    /// Starts a poll, after reporting `committed` to the source.
-    pub(super) fn poll(
-        &self,
-        committed: Vec<Position>,
-    ) -> BoxFuture<'static, Result<Encoded, Failure>> {
-        let rules = self.rules.clone();
-        self.thread.call("poll", move |plugins| {
+        self.call("poll", move |plugins| {
             Box::pin(async move {
                 if !committed.is_empty() {
-                    plugins
-                        .connector
-                        .call(|reply| SourceMessage::Committed(committed, reply))
-                        .await?;
+                    let message = |reply| SourceMessage::Committed(committed, reply);
+                    plugins.connector.call(message).await?;
                 }
                 let batch = plugins.connector.call(SourceMessage::Poll).await?;
                 encode(batch, &mut plugins.pipeline, &rules)
             })
         })
-    }
-
-    /// Reports the last commit, after the poll in progress, and closes the source.
-    pub(super) async fn close(self, committed: Vec<Position>) -> Result<(), Failure> {
-        if !committed.is_empty() {
-            // The job is queued now; `close` waits for it.
-            drop(self.thread.call("committed", |plugins| {
-                Box::pin(plugins.connector.call(|reply| SourceMessage::Committed(committed, reply)))
-            }));
-        }
-        self.thread.close(SourceMessage::Close).await
     }
 }
 
@@ -127,10 +97,10 @@ fn encode(batch: SourceBatch, pipeline: &mut Pipeline, rules: &Rules) -> Result<
     let mut encoded = Encoded {
         is_empty: batch.is_empty(),
         records: Vec::with_capacity(batch.items.len()),
-        origins: Vec::new(),
-        bad: Vec::new(),
+        has_items: !batch.items.is_empty(),
         positions: batch.positions,
         lag: batch.lag,
+        ..Encoded::default()
     };
     let error = |stage, message| RecordError { stage, class: Arc::clone(&rules.class), message };
     pipeline.start_batch();

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_client::{Client, ClientError, Topic, TopicPartition};
+use odeon_client::{ClientError, Topic, TopicPartition};
 
 use super::run::Run;
 use crate::config::connector::SinkConfig;
@@ -33,11 +33,10 @@ impl Subscription {
         &mut self,
         run: &Run,
         config: &SinkConfig,
-        client: &Client,
         group: &str,
     ) -> Result<bool, ClientError> {
         self.next_check = run.now() + RECHECK_INTERVAL;
-        let existing = existing(run, config, client).await?;
+        let existing = existing(run, config).await?;
         let topics = match config.pattern {
             Some(_) => existing.iter().map(|topic| topic.name.to_string()).collect(),
             None => config.keys.topics.clone(),
@@ -51,7 +50,7 @@ impl Subscription {
         };
         let wanted: BTreeSet<_> = existing.iter().flat_map(partitions).collect();
         if run.task.id.index == 0 && !wanted.is_empty() && self.verified.as_ref() != Some(&wanted) {
-            let described = client.admin().describe_group(group).await?;
+            let described = run.client.admin().describe_group(group).await?;
             if described.state != "Stable" {
                 self.is_suspect = false;
                 return Ok(false);
@@ -73,17 +72,12 @@ impl Subscription {
 }
 
 /// The sink's topics that exist, by name.
-async fn existing(
-    run: &Run,
-    config: &SinkConfig,
-    client: &Client,
-) -> Result<Vec<Arc<Topic>>, ClientError> {
+async fn existing(run: &Run, config: &SinkConfig) -> Result<Vec<Arc<Topic>>, ClientError> {
     let Some(pattern) = &config.pattern else {
         let names: Vec<&str> = config.keys.topics.iter().map(String::as_str).collect();
-        let described = client.admin().describe_topics(&names).await?;
-        return Ok(described.into_iter().filter_map(|(_, topic)| topic.ok()).collect());
+        return Ok(crate::topics::existing(&run.client, &names).await?.into_values().collect());
     };
-    let mut topics = client.admin().cluster().await?.topics();
+    let mut topics = run.client.admin().cluster().await?.topics();
     topics.retain(|topic| {
         pattern.matches(&topic.name)
             && !topic.internal

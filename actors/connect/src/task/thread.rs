@@ -5,14 +5,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use odeon_kernel::locks::lock;
 use odeon_kernel::task::catch_panic;
 use odeon_kernel::{Isolated, clock, watch};
 use ractor::ActorCell;
 use tokio::sync::{mpsc, oneshot};
 
+use super::handle::Task;
+use super::pipeline::{Pipeline, check_plugins};
 use super::run::Run;
-use super::{Pipeline, Task, check_plugins};
-use crate::api::TaskContext;
+use crate::api::{Reply, TaskContext};
 use crate::failure::{Cause, Failure};
 use crate::plugin::{Mailbox, Start};
 use crate::rights::Rights;
@@ -30,6 +32,7 @@ pub(super) struct Plugins<M> {
     pub(super) pipeline: Pipeline,
 }
 
+pub(super) type Call<T> = BoxFuture<'static, Result<T, Failure>>;
 type Job<M> = Box<dyn for<'a> FnOnce(&'a mut Plugins<M>) -> BoxFuture<'a, ()> + Send>;
 
 /// A handle to the thread. Dropping it cancels whatever runs there.
@@ -56,14 +59,9 @@ impl<M: Send + 'static> PluginThread<M> {
         retire_threads(task).await?;
         let (jobs, queue) = mpsc::unbounded_channel();
         let (ended, exit) = watch::channel(None);
-        let serving = serve(
-            Arc::clone(task),
-            Arc::clone(start),
-            context.clone(),
-            run.supervisor.clone(),
-            queue,
-        );
-        let serving = task.progress().messages.clone().scope(serving);
+        let parent = run.link.actor.get_cell();
+        let serving = serve(Arc::clone(task), Arc::clone(start), context, parent, queue);
+        let serving = run.link.records.clone().scope(serving);
         let work = async move {
             let panicked = |panic| Failure::crash(format!("the connector panicked: {panic}"));
             ended.send_replace(Some(catch_panic(serving).await.unwrap_or_else(panicked)));
@@ -77,7 +75,7 @@ impl<M: Send + 'static> PluginThread<M> {
             thread: Some(thread.map_err(no_thread)?),
             pending: Arc::default(),
             task: Arc::clone(task),
-            context,
+            context: run.context.clone(),
             call_timeout: run.config.call_timeout(),
         };
         thread.call("open", |_| Box::pin(async { Ok(()) })).await?;
@@ -91,7 +89,7 @@ impl<M: Send + 'static> PluginThread<M> {
         job: impl for<'a> FnOnce(&'a mut Plugins<M>) -> BoxFuture<'a, Result<T, Failure>>
         + Send
         + 'static,
-    ) -> BoxFuture<'static, Result<T, Failure>> {
+    ) -> Call<T> {
         let (reply, result) = oneshot::channel();
         let pending = Arc::clone(&self.pending);
         pending.fetch_add(1, Ordering::Relaxed);
@@ -127,8 +125,17 @@ impl<M: Send + 'static> PluginThread<M> {
             let message = format!(
                 "the connector's {what} did not return within {ms} ms (odeon.call.timeout.ms)"
             );
-            Err(Failure::new(Cause::Connector, message))
+            Err(Failure::new(Cause::Timeout, message))
         })
+    }
+
+    /// A [`call`](Self::call) that only sends the connector a message.
+    pub(super) fn send<T: Send + 'static>(
+        &self,
+        what: &'static str,
+        message: impl FnOnce(Reply<T>) -> M + Send + 'static,
+    ) -> Call<T> {
+        self.call(what, |plugins| Box::pin(plugins.connector.call(message)))
     }
 
     /// Completes when the connector has ended by itself. Cancel safe.
@@ -142,10 +149,7 @@ impl<M: Send + 'static> PluginThread<M> {
     }
 
     /// Sends the closing message after the calls in progress, and stops the connector's actor.
-    pub(super) async fn close(
-        self,
-        message: fn(crate::api::Reply<()>) -> M,
-    ) -> Result<(), Failure> {
+    pub(super) async fn close(self, message: fn(Reply<()>) -> M) -> Result<(), Failure> {
         let closing = self.call("close", move |plugins| {
             Box::pin(async move {
                 let closed = plugins.connector.call(message).await;
@@ -168,7 +172,7 @@ impl<M> Drop for PluginThread<M> {
                 true => thread.abandon(),
                 false => thread.cancel(),
             }
-            self.task.progress().threads.push(thread);
+            lock(&self.task.threads).push(thread);
         }
     }
 }
@@ -205,9 +209,9 @@ async fn serve<M: Send + 'static>(
 
 /// Waits for the threads of earlier runs, and abandons those that are blocked or spinning.
 async fn retire_threads(task: &Task) -> Result<(), Failure> {
-    let exits: Vec<_> = task.progress().threads.iter().map(Isolated::finished).collect();
+    let exits: Vec<_> = lock(&task.threads).iter().map(Isolated::finished).collect();
     let _ = clock::timeout(&*task.worker.clock, THREAD_EXIT_TIMEOUT, join_all(exits)).await;
-    let threads = &mut task.progress().threads;
+    let threads = &mut *lock(&task.threads);
     threads.retain(|thread| !thread.is_finished());
     threads.iter_mut().for_each(Isolated::abandon);
     match threads.len() < MAX_STUCK_THREADS {

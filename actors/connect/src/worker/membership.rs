@@ -22,7 +22,7 @@ use crate::control::planner::{self, Cleanup, Planner};
 use crate::control::{Entry, Liveness, Read, State, TaskId};
 use crate::limits::MAX_TRACKED_TOPICS;
 use crate::shared::{Connection, Shared};
-use crate::task::Task;
+use crate::task::{Task, child_spec};
 
 /// How long a stopping worker tries to delete its registration.
 pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -279,7 +279,7 @@ impl Member {
         let task = Task::new(id.clone(), epoch, record, Arc::clone(&self.shared), notify);
         tracing::info!(task = %id, epoch, "starting connector task");
         // If `Tasks` is down, this actor is about to be restarted with it.
-        if self.supervisor.add_child_later(task.child_spec()).is_ok() {
+        if self.supervisor.add_child_later(child_spec(Arc::clone(&task))).is_ok() {
             self.tasks.insert(id, (task, None));
         }
     }

@@ -8,7 +8,7 @@ pub const REGISTRY: &str = "_odeon_copies";
 
 /// The connector that reads the source of the copy `name`.
 pub fn source_connector(name: &str) -> String {
-    format!("copy-{name}-source")
+    odeon_connect::copies::source_name(name)
 }
 
 /// The connector that writes the target of the copy `name`.
