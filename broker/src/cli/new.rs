@@ -12,15 +12,17 @@ use super::{Failure, output};
 
 const MAX_NAME_BYTES: usize = 64;
 /// Cargo has directories of these names beside a project's program. The rest are its dependencies.
-const RESERVED_NAMES: [&str; 10] = [
+const RESERVED_NAMES: &[&str] = &[
     "build",
     "deps",
     "examples",
     "incremental",
     "odeon-connect",
     "odeon-streams",
+    "reqwest",
     "schemars",
     "serde",
+    "serde_json",
     "tokio",
     "tracing-subscriber",
 ];
@@ -65,7 +67,12 @@ const CONNECTOR: Template = Template {
     main: include_str!("new/connector.rs.in"),
     library: "odeon-connect",
     directory: "actors/connect",
-    dependencies: "schemars = \"1\"\n\n[dev-dependencies]\n",
+    dependencies: r#"serde_json = "1"
+schemars = "1"
+reqwest = { version = "0.13", default-features = false, features = ["rustls"] }
+
+[dev-dependencies]
+"#,
 };
 
 const ACTOR: Template = Template {

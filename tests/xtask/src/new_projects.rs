@@ -3,8 +3,11 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use odeon_launcher::{Process, free_port, free_port_pairs, poll};
@@ -68,6 +71,7 @@ impl Trial {
         let mut command = Command::new(program);
         command.args(arguments.split_whitespace()).current_dir(&self.home);
         command.env("XDG_STATE_HOME", &self.home).env("ODEON_CONFIG_DIR", &self.home);
+        command.env("NO_PROXY", "127.0.0.1");
         command
     }
 
@@ -119,13 +123,18 @@ impl Trial {
         let start =
             || Process::start_logged(self.command(program, "--bootstrap").arg(broker), &log);
         let mut worker = start()?;
-        poll(TIMEOUT, || self.connector("plugins Tickets"))?;
-        self.connector(
-            "create tickets --class Tickets --set topic=tickets --set limit=1000000000",
-        )?;
-        self.connector("create printer --class Printer --set topics=tickets")?;
-        worker.wait_for_log("ticket 2\n")?;
-        self.connector("delete printer")?;
+        poll(TIMEOUT, || self.connector("plugins Feed"))?;
+        let (url, posted) = start_api()?;
+        self.connector(&format!(
+            "create tickets --class Feed --set topic=tickets --set url={url}"
+        ))?;
+        self.connector(&format!(
+            "create archive --class Archive --set topics=tickets --set url={url}"
+        ))?;
+        if !posted.recv_timeout(TIMEOUT)?.starts_with(r#"[{"number":0}"#) {
+            return Err("the sink did not post the first ticket first".into());
+        }
+        self.connector("delete archive")?;
         for kill in 0..KILLS {
             // Each kill comes at another point of a transaction.
             std::thread::sleep(Duration::from_millis(25 * kill));
@@ -150,4 +159,31 @@ impl Trial {
         println!("the source wrote {count} tickets exactly once, through {KILLS} kills");
         Ok(())
     }
+}
+
+/// Starts an API with an endless feed of tickets. Returns its URL, and the bodies that are posted to it.
+fn start_api() -> Result<(String, mpsc::Receiver<String>)> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let url = format!("http://{}/", listener.local_addr()?);
+    let (sender, posted) = mpsc::channel();
+    let serve = move |mut stream: &TcpStream| -> Result<()> {
+        let mut reader = BufReader::new(stream);
+        let lines = reader.by_ref().lines().map_while(|line| line.ok());
+        let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+        let number_after = |prefix: &str| {
+            head.iter()
+                .find_map(|line| line.strip_prefix(prefix)?.split(' ').next()?.parse::<u64>().ok())
+        };
+        if let Some(length) = number_after("content-length: ") {
+            sender.send(std::io::read_to_string(reader.take(length))?)?;
+        }
+        let numbers = number_after("GET /?from=").into_iter().flat_map(|from| from..from + 10);
+        let page = Value::from_iter(numbers.map(|number| serde_json::json!({"number": number})));
+        Ok(stream
+            .write_all(format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{page}").as_bytes())?)
+    };
+    // A request fails when its worker is killed.
+    std::thread::Builder::new()
+        .spawn(move || listener.incoming().flatten().for_each(|stream| drop(serve(&stream))))?;
+    Ok((url, posted))
 }
