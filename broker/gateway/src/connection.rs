@@ -158,7 +158,6 @@ pub(crate) async fn serve_arrivals<W: Outlet>(
         started: VecDeque::new(),
         held: None,
         active_at,
-        responded_at: None,
         requests: MessageCounter::current(),
     };
     connection.run(arrivals).await;
@@ -180,8 +179,6 @@ struct Connection<W> {
     held: Option<Held>,
     /// When a request last arrived or a response was last sent, on the monotonic clock.
     active_at: Duration,
-    /// When the last response was sent.
-    responded_at: Option<Duration>,
     /// Counts requests as messages of the listener.
     requests: MessageCounter,
 }
@@ -276,11 +273,6 @@ impl<W: Outlet> Connection<W> {
             });
             return;
         }
-        if let Some(api) = arrival.api() {
-            let responded_at = self.responded_at.filter(|_| self.started.is_empty());
-            let pause = responded_at.map(|responded_at| arrived.saturating_sub(responded_at));
-            self.session.turnaround.note(api, pause);
-        }
         let (gateway, peer) = (&self.gateway, &self.peer);
         let request = match arrival {
             Arrival::Frame(frame) => {
@@ -360,7 +352,6 @@ impl<W: Outlet> Connection<W> {
             clock.sleep(muted).await;
         }
         self.active_at = clock.monotonic();
-        self.responded_at = Some(self.active_at);
         true
     }
 

@@ -137,8 +137,6 @@ pub struct RequestContext {
     pub arrived: Duration,
     /// The frame's size in bytes.
     pub request_bytes: u64,
-    /// The preferred maximum size of a response whose remainder the client can fetch next.
-    pub worthwhile_bytes: usize,
     /// Takes records that are sent from their file; without it they have to be read.
     pub parts: Option<Arc<Parts>>,
     /// What the connection holds of the response budget.

@@ -19,7 +19,6 @@ use crate::apis::route;
 pub use crate::apis::{APIS, versions_of};
 use crate::connection::Started;
 use crate::context::{GatewayState, Peer, RequestContext};
-use crate::fetch_size::Turnaround;
 use crate::frame::Frame;
 use crate::handlers;
 use crate::local::{Body, Value};
@@ -57,8 +56,6 @@ pub struct ConnectionState {
     /// The API whose next request may start before the previous one has its response.
     pub overlapping: Option<ApiKey>,
     client_id: Option<Arc<str>>,
-    /// The client's round-trip time.
-    pub turnaround: Turnaround,
     /// Whether records may go from their file to the socket.
     pub sends_parts: bool,
     /// What the connection holds of the response budget.
@@ -124,7 +121,6 @@ impl Request {
             correlation_id: header.correlation_id,
             arrived,
             request_bytes: frame.bytes.len() as u64,
-            worthwhile_bytes: state.turnaround.worthwhile_bytes(),
             parts: (state.sends_parts && api == ApiKey::Fetch).then(Arc::default),
             memory: state.memory.clone(),
         };

@@ -32,7 +32,6 @@
 //! | [`handlers`] | one file for each Kafka API |
 //! | [`session`] | incremental fetch sessions (KIP-227) |
 //! | [`share_sessions`] | share sessions (KIP-932) |
-//! | [`fetch_size`] | the size of a fetch response for a client's round-trip time |
 
 mod access;
 mod acl_authorizer;
@@ -43,7 +42,6 @@ pub mod connection;
 pub mod connection_rate;
 pub mod context;
 pub mod dispatch;
-pub mod fetch_size;
 pub mod frame;
 pub mod handlers;
 pub mod http;

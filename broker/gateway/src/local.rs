@@ -59,7 +59,6 @@ impl LocalRequest {
             correlation_id: 0,
             arrived,
             request_bytes: self.bytes as u64,
-            worthwhile_bytes: state.turnaround.worthwhile_bytes(),
             parts: None,
             memory: state.memory.clone(),
         };

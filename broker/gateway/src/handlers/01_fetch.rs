@@ -20,8 +20,7 @@
 //! Deviations: a session is not kept if it has more partitions than exist, or if the cache is full. Replicas do not
 //! fetch through this API. The preferred replica in a client's rack is the first in-sync one, not the most caught up.
 //! A follower never reports an offset as out of range, because it may only be lagging and the client would reset its
-//! position; it redirects to the leader. A response's size also depends on the client's round-trip time
-//! (`fetch_size`).
+//! position; it redirects to the leader. The response budget can shorten a response.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -26,7 +26,7 @@ pub(super) struct Limits {
     pub(super) is_shortened: bool,
 }
 
-/// Limits a response by the request, `fetch.max.bytes`, the client's round-trip time and its quota.
+/// Limits a response by the request, `fetch.max.bytes` and the client's quota.
 pub(super) fn limits(context: &RequestContext, request: &FetchRequest) -> Limits {
     let allowed = context.node().config.network.fetch_max_bytes;
     let bytes = |asked: i32| usize::try_from(i64::from(asked).min(allowed)).unwrap_or(0);
@@ -38,12 +38,11 @@ pub(super) fn limits(context: &RequestContext, request: &FetchRequest) -> Limits
         quota_bytes.map_or(usize::MAX, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     // A fetch must not wait for more bytes than it can return.
     let min_bytes = bytes(request.min_bytes.min(request.max_bytes)).min(quota_bytes / 2);
-    let worthwhile_bytes = context.worthwhile_bytes.max(min_bytes).min(quota_bytes);
     Limits {
-        max_bytes: asked_bytes.min(worthwhile_bytes),
+        max_bytes: asked_bytes.min(quota_bytes),
         min_bytes,
         committed: request.isolation_level == 1,
-        is_shortened: worthwhile_bytes < asked_bytes,
+        is_shortened: quota_bytes < asked_bytes,
     }
 }
 
