@@ -310,6 +310,45 @@ impl Consumer {
         self.poll_boxed(max_wait).await
     }
 
+    /// Like [`poll`](Self::poll), but adds the fetched records of further partitions until there are `enough_records`.
+    /// Use it if each poll has a cost, such as one insert into a database. It does not wait for that many, and can
+    /// exceed them by one partition's fetch. Each partition's records are in offset order.
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// As `poll`.
+    pub async fn poll_many(
+        &mut self,
+        max_wait: Duration,
+        enough_records: usize,
+    ) -> Result<Vec<ConsumedRecord>, ClientError> {
+        let mut records = self.poll(max_wait).await?;
+        if records.is_empty() {
+            return Ok(records);
+        }
+        while records.len() < enough_records
+            && let Some(fetched) = self.next_fetched()
+        {
+            let Ok(more) = self.read(&fetched) else {
+                // The next poll returns the error.
+                self.buffered.push_front(fetched);
+                break;
+            };
+            records.extend(more);
+        }
+        // The brokers work while the application does. An await here could lose the records.
+        if let Some(Err(error)) = futures_util::FutureExt::now_or_never(self.fetch()) {
+            self.warn_of_failed_fetch(&error);
+        }
+        Ok(records)
+    }
+
+    fn warn_of_failed_fetch(&self, error: &ClientError) {
+        let group = self.group_id();
+        tracing::warn!(%error, group, "failed to fetch from some partitions; the others continue");
+    }
+
     #[inline(never)]
     fn poll_boxed(
         &mut self,
@@ -336,11 +375,7 @@ impl Consumer {
                     let records = self.read(&fetched)?;
                     if !records.is_empty() {
                         if let Ok(Err(error)) = &asked {
-                            tracing::warn!(
-                                %error,
-                                group = self.group_id(),
-                                "failed to fetch from some partitions; the others continue"
-                            );
+                            self.warn_of_failed_fetch(error);
                         }
                         return Ok(records);
                     }
