@@ -22,6 +22,26 @@ async fn write(client: &Client, topic: &str, partitions: i32, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn poll_many_returns_the_partitions_of_a_response_until_there_are_enough_records() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let topic = topic(&client, 12).await;
+    write(&client, &topic, 12, 3).await;
+    let mut consumer = reader(&client, &topic, 12);
+    let (mut next, mut largest) = ([0; 12], 0);
+    while next != [3; 12] {
+        let records = consumer.poll_many(Duration::from_secs(60), 7).await.unwrap();
+        assert!(!records.is_empty(), "{next:?}");
+        largest = largest.max(records.len());
+        for record in records {
+            assert_eq!(record.offset, next[record.partition.partition as usize]);
+            next[record.partition.partition as usize] += 1;
+        }
+    }
+    assert_eq!(largest, 9);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn fetching_continues_after_a_seek_to_the_current_position() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
