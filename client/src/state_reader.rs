@@ -55,6 +55,8 @@ impl StateReader {
             max_wait,
             // A truncated or recreated topic invalidates everything that was read.
             reset: OffsetReset::Error,
+            // A record that the caller keeps holds its whole response in memory.
+            max_bytes: 4 << 20,
             ..ConsumerConfig::default()
         });
         consumer.assign(ends.keys().map(|one| (one.clone(), Start::Find(OffsetSpec::Earliest))));
