@@ -38,6 +38,38 @@ impl RemoteStorage {
     pub fn try_read(
         &self,
         view: &Arc<PartitionView>,
+        offset: Offset,
+        max_bytes: usize,
+        bound: Offset,
+    ) -> Result<RemoteRead, TieringError> {
+        let (mut read, mut aborted) = match self.read_chunk(view, offset, max_bytes, bound)? {
+            RemoteRead::Records(read, aborted) if !read.records.is_empty() => (read, aborted),
+            other => return Ok(other),
+        };
+        let (mut bytes, mut pieces) = (read.records.len(), vec![read.records]);
+        // The next call reports the failure of a later chunk.
+        while bytes < max_bytes
+            && read.next_offset < bound
+            && let Ok(RemoteRead::Records(more, more_aborted)) =
+                self.read_chunk(view, read.next_offset, max_bytes - bytes, bound)
+            && !more.records.is_empty()
+        {
+            aborted.extend(more_aborted);
+            (bytes, read.next_offset) = (bytes + more.records.len(), more.next_offset);
+            pieces.push(more.records);
+        }
+        // A transaction can span several chunks.
+        aborted.sort_by_key(|txn| txn.last_offset);
+        aborted.dedup_by_key(|txn| txn.last_offset);
+        // A response that its client does not read must not keep whole chunks in memory.
+        read.records = pieces.concat().into();
+        Ok(RemoteRead::Records(read, aborted))
+    }
+
+    /// As [`RemoteStorage::try_read`], but returns a slice of one chunk.
+    fn read_chunk(
+        &self,
+        view: &Arc<PartitionView>,
         mut offset: Offset,
         max_bytes: usize,
         bound: Offset,

@@ -100,8 +100,7 @@ impl Downloaded {
         self.span.blocks.last().is_some_and(|last| last.end_offset > offset)
     }
 
-    /// Returns whole batches, like [`odeon_log::LogReader::read`]. They are copied, because a response that a client
-    /// does not read would otherwise keep the whole chunk in memory.
+    /// Returns whole batches, like [`odeon_log::LogReader::read`].
     pub(super) fn read(&self, offset: Offset, max_bytes: usize, bound: Offset) -> LogRead {
         let before = self.span.blocks.iter().take_while(|block| block.end_offset <= offset);
         let mut start: usize = before.map(|block| block.size_bytes as usize).sum();
@@ -121,7 +120,7 @@ impl Downloaded {
             }
             end += size;
         }
-        read.records = Bytes::copy_from_slice(&self.bytes[start..end]);
+        read.records = self.bytes.slice(start..end);
         read
     }
 

@@ -40,6 +40,11 @@ fn short_fetches_progress_with_two_seconds_of_latency_and_a_long_one_is_woken() 
         orders.assert_holds(0..31).await;
         let elapsed = clock.monotonic() - start;
         assert!(elapsed < Duration::from_secs(16), "segments are read ahead: {elapsed:?}");
+        let request = fetch_request((TOPIC, 0), 0, 0, 1 << 20);
+        let response = cluster.client("reader").call(1, 12, &request).await.unwrap();
+        let records = read(response.responses[0].partitions[0].records.as_ref().unwrap());
+        assert!(records.len() > 28, "a fetch takes all cached chunks: {}", records.len());
+        assert!(records.iter().zip(0..).all(|(record, offset)| record.0 == offset));
     });
 }
 
@@ -132,6 +137,11 @@ fn aborted_records_are_hidden_across_segments_without_later_indexes() {
         orders.topic.fetch(0, 0).await;
         let committed = read_committed(&mut client, 1, TOPIC, 0).await.unwrap();
         assert_eq!(committed, [0, 2, 4, 6, 7, 8, 9].map(value));
+        let mut request = fetch_request((TOPIC, 0), 0, 0, 1 << 20);
+        request.isolation_level = 1;
+        let response = client.call(1, 12, &request).await.unwrap();
+        let aborted = response.responses[0].partitions[0].aborted_transactions.as_ref().unwrap();
+        assert_eq!(aborted.len(), 4, "a transaction of several chunks is listed once");
     });
 }
 
