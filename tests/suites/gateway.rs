@@ -21,6 +21,7 @@
 
 mod amplification;
 mod authorization;
+mod backlogs;
 mod commits;
 mod compaction;
 mod connections;

@@ -9,6 +9,7 @@ pub(crate) mod files;
 pub(crate) mod index;
 pub(crate) mod journal;
 pub(crate) mod quarantine;
+pub(crate) mod read_window;
 pub(crate) mod stalls;
 pub(crate) mod tail;
 pub(crate) mod topic_id;

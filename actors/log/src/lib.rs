@@ -51,6 +51,7 @@ pub use format::provenance::Provenance;
 pub use format::txn_index::AbortedTxn;
 pub use lease::Lease;
 pub use partition::anchors::Anchor;
+pub use partition::cold_reads::{ColdRange, LoadPriority, Located};
 pub use partition::compaction::{Cleaned, Cleaning, CleaningLimits, CleaningStep, Dirt};
 pub use partition::journaling::Journaled;
 pub use partition::log::{Log, LogView};
@@ -63,7 +64,7 @@ pub use partition::tiering::ClosedSegment;
 pub use partition::timestamps::FoundTimestamp;
 pub use partition::write::{Deferral, Written};
 pub use partition::writer::{LogWriter, Origin, Staged};
-pub use partition::zero_copy::{LogPart, PART_BYTES_MAX};
+pub use partition::zero_copy::LogPart;
 pub use tools::dump::{Dumped, dump};
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 mod accept_loss;
 pub(crate) mod anchors;
+pub(crate) mod cold_reads;
 pub(crate) mod compaction;
 pub(crate) mod copies;
 pub(crate) mod journaling;

@@ -2,6 +2,7 @@
 
 mod adopt;
 mod append;
+mod cold_reads;
 mod committed;
 mod compact;
 mod damage;

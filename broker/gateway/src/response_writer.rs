@@ -6,12 +6,12 @@
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{LazyLock, Mutex};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use odeon_kernel::locks;
-use odeon_log::{LogPart, PART_BYTES_MAX};
+use odeon_log::LogPart;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Interest, Sink, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
@@ -22,12 +22,22 @@ use crate::response_budget::Account;
 /// How often a blocked write checks whether its connection must be closed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Backs all placeholders. It is neither written nor read, and so takes no memory.
-static PLACEHOLDER: LazyLock<Bytes> = LazyLock::new(|| vec![0; PART_BYTES_MAX].into());
+/// A task lets others run after it has read or sent this much of a response.
+pub(crate) const YIELD_BYTES: usize = 256 << 10;
 
-/// A placeholder for `size_bytes` of a file, at most [`PART_BYTES_MAX`].
-pub(crate) fn placeholder(size_bytes: usize) -> Bytes {
-    PLACEHOLDER.slice(..size_bytes)
+/// Back the placeholders up to each size. They are neither written nor read, but count towards a `ulimit`.
+static PLACEHOLDERS: [(usize, OnceLock<Bytes>); 3] =
+    [(1 << 20, OnceLock::new()), (16 << 20, OnceLock::new()), (64 << 20, OnceLock::new())];
+
+/// A placeholder for `size_bytes` of a file, unless none is that large.
+pub(crate) fn placeholder(size_bytes: usize) -> Option<Bytes> {
+    let (size, zeros) = PLACEHOLDERS.iter().find(|(size, _)| size_bytes <= *size)?;
+    Some(zeros.get_or_init(|| vec![0; *size].into()).slice(..size_bytes))
+}
+
+fn is_placeholder(segment: &Bytes) -> bool {
+    let mut all = PLACEHOLDERS.iter().filter_map(|(_, zeros)| zeros.get());
+    all.any(|zeros| zeros.as_ptr() == segment.as_ptr())
 }
 
 /// The file slices for the placeholders of one response, in order.
@@ -80,7 +90,7 @@ pub fn limit_unsent(socket: &impl AsFd, timeout: Option<Duration>) {
 
 /// The bytes of a response that are in memory.
 pub(crate) fn memory_bytes(segments: &[Bytes]) -> usize {
-    let in_memory = segments.iter().filter(|one| one.as_ptr() != PLACEHOLDER.as_ptr());
+    let in_memory = segments.iter().filter(|one| !is_placeholder(one));
     in_memory.map(Bytes::len).sum()
 }
 
@@ -153,7 +163,7 @@ pub(crate) async fn send(
     let mut parts = parts.into_iter();
     let mut plain = Vec::new();
     for segment in segments {
-        if segment.as_ptr() != PLACEHOLDER.as_ptr() {
+        if !is_placeholder(&segment) {
             plain.push(segment);
             continue;
         }
@@ -168,6 +178,7 @@ pub(crate) async fn send(
 
 async fn send_part(socket: &TcpStream, mut part: LogPart, progress: &AtomicBool) -> io::Result<()> {
     while part.size_bytes() > 0 {
+        let before = part.size_bytes();
         let sent = socket.try_io(Interest::WRITABLE, || part.send(socket.as_fd()));
         match sent {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -176,11 +187,19 @@ async fn send_part(socket: &TcpStream, mut part: LogPart, progress: &AtomicBool)
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             sent => {
                 sent?;
-                progress.store(true, Ordering::Relaxed);
+                note_progress(progress, before - part.size_bytes()).await;
             }
         }
     }
     Ok(())
+}
+
+/// A socket never blocks if its client reads quickly, so the task yields after a large write.
+async fn note_progress(progress: &AtomicBool, bytes: usize) {
+    progress.store(true, Ordering::Relaxed);
+    if bytes >= YIELD_BYTES {
+        tokio::task::yield_now().await;
+    }
 }
 
 /// Writes all segments with as few system calls as the socket allows.
@@ -195,7 +214,7 @@ async fn write_segments<W: AsyncWrite + Unpin>(
         let slices: Vec<IoSlice<'_>> =
             segments.iter().skip(start).take(BATCH).map(|s| IoSlice::new(s)).collect();
         let mut written = write.write_vectored(&slices).await?;
-        progress.store(true, Ordering::Relaxed);
+        note_progress(progress, written).await;
         if written == 0 && slices.iter().any(|slice| !slice.is_empty()) {
             return Err(io::ErrorKind::WriteZero.into());
         }

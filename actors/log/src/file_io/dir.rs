@@ -17,6 +17,7 @@ use crate::error::{At, LogError, Result};
 use crate::file_io::checkpoints::Checkpoints;
 use crate::file_io::disk_headroom::{self, Headroom};
 use crate::file_io::journal::Journal;
+use crate::file_io::read_window::{ReadWindow, WINDOW_BYTES_MAX};
 use crate::file_io::stalls::Stalls;
 use crate::file_io::tail::{MAX_TAILS, Tails};
 use crate::file_io::write_path::WritePath;
@@ -29,6 +30,10 @@ const CONCURRENT_DIRECT_SYNCS: u64 = 64;
 const MEMORY_PER_SYNC: u64 = 64 << 20;
 /// The maximum number of threads that a stalled disk can block in writes.
 const CONCURRENT_WRITES: u64 = 4;
+/// The maximum number of background loads that share the read window with those of requests.
+const CONCURRENT_READS_AHEAD: u64 = 4;
+/// A quicker read says nothing about the disk. Some file systems report cached bytes as missing.
+const CACHED_READ: Duration = Duration::from_micros(200);
 
 /// How long after a cluster's recovery its records and group offsets do not expire, in milliseconds.
 pub const RECOVERY_GRACE_MS: i64 = 24 * 60 * 60 * 1000;
@@ -48,7 +53,7 @@ pub(crate) enum Fullness {
     Full,
 }
 
-/// A class of disk work with its own concurrency limit. No lane waits for another.
+/// A class of disk work with its own concurrency limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
     /// Syncs that an acknowledgement or a topic's flush settings require, and small periodic syncs; a few at a time.
@@ -61,6 +66,10 @@ pub enum Lane {
     Write,
     /// Saving log start offsets; one at a time, because one write saves those of all logs.
     LogStart,
+    /// Reads of a backlog, each of which takes its share of the read window.
+    Read,
+    /// Loads of a backlog that no request waits for; a few at a time, each of which also needs `Read`.
+    ReadAhead,
 }
 
 /// One of `log.dirs`.
@@ -90,6 +99,9 @@ pub struct DirState {
     maintenance: ByteBudget,
     write: ByteBudget,
     log_start: ByteBudget,
+    read: ByteBudget,
+    read_ahead: ByteBudget,
+    read_window: Mutex<ReadWindow>,
     stalls: Stalls,
     write_path: Mutex<WritePath>,
     /// The decision of `write_path`, for appends to read without its lock.
@@ -136,6 +148,9 @@ impl DirState {
             maintenance: ByteBudget::new(1),
             write: ByteBudget::new(CONCURRENT_WRITES),
             log_start: ByteBudget::new(1),
+            read: ByteBudget::new(WINDOW_BYTES_MAX),
+            read_ahead: ByteBudget::new(CONCURRENT_READS_AHEAD),
+            read_window: Mutex::default(),
             stalls: Stalls::default(),
             write_path: Mutex::default(),
             is_direct: AtomicBool::new(false),
@@ -166,6 +181,8 @@ impl DirState {
             Lane::Upkeep => &self.maintenance,
             Lane::Write => &self.write,
             Lane::LogStart => &self.log_start,
+            Lane::Read => &self.read,
+            Lane::ReadAhead => &self.read_ahead,
         }
     }
 
@@ -194,13 +211,20 @@ impl DirState {
         self.is_direct.store(path.is_direct(), Ordering::Relaxed);
     }
 
-    /// Records a read on the blocking pool. Returns how long a consumer pauses after it.
-    pub(crate) fn note_read(&self, began: Duration, ended: Duration, bytes: u64) -> Duration {
+    /// Records a read of a backlog from the disk. Times are monotonic.
+    pub(crate) fn note_read(&self, began: Duration, ended: Duration, bytes: u64) {
         self.cold_read_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let mut path = lock(&self.write_path);
-        let pause = path.note_read(began, ended, bytes);
-        self.is_direct.store(path.is_direct(), Ordering::Relaxed);
-        pause
+        if ended < began + CACHED_READ {
+            return;
+        }
+        lock(&self.read_window).note(began, ended, self.appended_bytes());
+        // Its bytes count towards the disk's rate, but its time is not that of a sync.
+        self.note_sync(ended, ended, bytes);
+    }
+
+    /// Returns how many bytes of backlog may be read at a time.
+    pub(crate) fn read_window_bytes(&self) -> u64 {
+        lock(&self.read_window).bytes()
     }
 
     /// Returns the tracker of the directory's slow writes.
@@ -252,7 +276,7 @@ impl DirState {
         self.appended_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the total size of the reads that could not be served from the page cache without blocking.
+    /// Returns the total size of the backlog that was read from the disk for consumers and followers.
     pub fn cold_read_bytes(&self) -> u64 {
         self.cold_read_bytes.load(Ordering::Relaxed)
     }

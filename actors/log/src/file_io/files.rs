@@ -224,6 +224,10 @@ impl FileSlot {
             }
             let path = self.path();
             let file = self.disk.open(&path, mode).at("opening", &path)?;
+            if self.tail.get().is_some() {
+                // The directory decides how much of a segment is read ahead.
+                file.disable_readahead();
+            }
             let new_state = || PinState::new(&self.disk, &self.folder);
             let state = lock(&self.pin_state).get_or_insert_with(new_state).clone();
             let file: Arc<dyn DiskFile> = Arc::new(PinningFile { file, state });

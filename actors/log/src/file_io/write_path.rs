@@ -8,9 +8,6 @@
 //! ```text
 //! journal --saturated--> direct --at a rate that the journal carries, or with spare capacity--> journal
 //! ```
-//!
-//! A sync waits several times in the disk's queue, which a reader's readahead keeps full. On a saturated disk,
-//! consumers therefore pause after their cold reads.
 
 use std::time::Duration;
 
@@ -41,18 +38,11 @@ const SATURATED_ENTRY_BYTES_MAX: u64 = 30 << 10;
 /// the switch, they would stall the disk.
 const SWITCH_BYTES_MAX: u64 = 384 << 10;
 
-/// A faster read has not waited for the disk.
-const COLD_READ: Duration = Duration::from_millis(2);
-/// Once writes take half of the bandwidth, a consumer pauses for this multiple of its read's time.
-const READ_PAUSE_FACTOR: f64 = 2.0;
-const MAX_READ_PAUSE: Duration = Duration::from_millis(250);
-
 /// The syncs and cold reads that have ended since `began`.
 #[derive(Debug, Default)]
 struct Window {
     began: Duration,
-    written_bytes: u64,
-    read_bytes: u64,
+    bytes: u64,
     /// The time for which a long sync was in flight, counted up to `queued_until`.
     queued: Duration,
     queued_until: Duration,
@@ -61,13 +51,10 @@ struct Window {
 /// What has been measured since the switch to direct syncs.
 #[derive(Debug, Default)]
 struct Direct {
-    /// Moving averages of the bytes a second that the disk writes, and that it reads or writes.
-    write_rate: f64,
+    /// A moving average of the bytes a second that the disk reads or writes.
     rate: f64,
     /// The highest `rate`.
     bandwidth: f64,
-    /// All consumers pause together, so that their share does not grow with their number.
-    reads_resume_at: Duration,
     low_rate_for: Duration,
     spare_for: Duration,
 }
@@ -88,7 +75,7 @@ impl WritePath {
     /// Records a commit of the journal or a sync of a log.
     pub(crate) fn note(&mut self, began: Duration, ended: Duration, bytes: u64) {
         let window = &mut self.window;
-        window.written_bytes += bytes;
+        window.bytes += bytes;
         if ended >= began + LONG_SYNC {
             // Syncs overlap. An earlier, shorter one must not hide the start of this one.
             let added = window.queued + ended.saturating_sub(began.max(window.queued_until));
@@ -100,31 +87,13 @@ impl WritePath {
         }
     }
 
-    /// Records a read that may have missed the page cache. Returns how long a consumer pauses after it.
-    pub(crate) fn note_read(&mut self, began: Duration, ended: Duration, bytes: u64) -> Duration {
-        let took = ended.saturating_sub(began);
-        if took < COLD_READ {
-            return Duration::ZERO;
-        }
-        self.window.read_bytes += bytes;
-        // Without writes, no sync would end the window.
-        self.note(ended, ended, 0);
-        self.direct.as_mut().map_or(Duration::ZERO, |direct| {
-            let load = (2.0 * direct.write_rate / direct.bandwidth.max(1.0)).min(1.0);
-            let pause = took.mul_f64(READ_PAUSE_FACTOR * load).min(MAX_READ_PAUSE);
-            direct.reads_resume_at = direct.reads_resume_at.max(ended + pause);
-            direct.reads_resume_at - ended
-        })
-    }
-
     /// Ends the window.
     fn decide(&mut self, now: Duration) {
         let next = Window { began: now, queued_until: now, ..Window::default() };
         let window = std::mem::replace(&mut self.window, next);
         let length = now - window.began;
         let share = window.queued.div_duration_f64(length);
-        let write_rate = window.written_bytes as f64 / length.as_secs_f64();
-        let rate = write_rate + window.read_bytes as f64 / length.as_secs_f64();
+        let rate = window.bytes as f64 / length.as_secs_f64();
         let is_saturated = share >= SATURATED_SHARE;
         let Some(direct) = &mut self.direct else {
             if !is_saturated {
@@ -132,14 +101,12 @@ impl WritePath {
             } else if now >= self.retry_at {
                 let factor = if now < self.retry_at + RELAPSE { 4 } else { 0 };
                 self.backoff = (self.backoff * factor).clamp(HOLD, MAX_BACKOFF);
-                self.direct =
-                    Some(Direct { write_rate, rate, bandwidth: rate, ..Direct::default() });
+                self.direct = Some(Direct { rate, bandwidth: rate, ..Direct::default() });
                 self.switches += 1;
             }
             return;
         };
         let lasting = |holds, so_far| if holds { so_far + length } else { Duration::ZERO };
-        direct.write_rate = f64::midpoint(direct.write_rate, write_rate);
         direct.rate = f64::midpoint(direct.rate, rate);
         direct.bandwidth = direct.bandwidth.max(direct.rate);
         direct.low_rate_for = lasting(rate < JOURNAL_SHARE * direct.bandwidth, direct.low_rate_for);

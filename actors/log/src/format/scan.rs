@@ -8,8 +8,10 @@ use odeon_records::{BatchHeader, HEADER_BYTES, check_crc};
 
 use crate::error::{At, LogError, Result};
 
-/// The size of a read for headers only. With small batches, it covers an index interval.
+/// The size of the first read for headers only. With small batches, it covers an index interval.
 const WALK_BYTES: usize = 4096;
+/// A long walk reads up to this much at a time, because the kernel does not read ahead in segments.
+const WALK_BYTES_MAX: usize = 256 << 10;
 /// The size of a read for whole batches.
 const SCAN_BYTES: usize = 1 << 20;
 
@@ -54,7 +56,9 @@ impl<'a> HeaderWalk<'a> {
             Some(at) => at,
             None => {
                 let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-                self.buffer.resize(WALK_BYTES.min(left), 0);
+                let is_dense = at.is_some_and(|at| at < self.buffer.len() + WALK_BYTES_MAX / 2);
+                let bytes = if is_dense { 2 * self.buffer.len() } else { 0 };
+                self.buffer.resize(bytes.clamp(WALK_BYTES, WALK_BYTES_MAX).min(left), 0);
                 let read = self.file.read_at(&mut self.buffer, self.position);
                 let read = read.at("reading", &self.path)?;
                 self.buffer.truncate(read);
@@ -112,6 +116,7 @@ pub(crate) fn scan(
                 wanted = wanted.max(needed);
                 let left = usize::try_from(len - found.valid_bytes).unwrap_or(usize::MAX);
                 buffer.resize(wanted.min(left), 0);
+                file.prefetch(found.valid_bytes, 2 * buffer.len() as u64);
                 let read = file.read_at(&mut buffer, found.valid_bytes).at("reading", path)?;
                 buffer.truncate(read);
                 buffer_at = found.valid_bytes;

@@ -159,6 +159,7 @@ impl Log {
             epochs: RwLock::new(recovered.epochs),
             stored_epochs: Mutex::new(Some(recovered.stored_epochs)),
             positions: Positions::default(),
+            is_reading_ahead: false.into(),
             copies: Mutex::default(),
             generation: AtomicU64::new(0),
             closed: AtomicBool::new(false),

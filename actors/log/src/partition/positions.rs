@@ -1,5 +1,6 @@
 //! Caches the file positions of a few offsets, so that sequential reads and reads of the latest appends need no index.
 
+use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use odeon_kernel::locks::lock;
@@ -14,15 +15,21 @@ struct Place {
     position: u64,
 }
 
+/// What has found a position. Each kind has its own ring, so that appends do not displace a lagging reader's position.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Access {
+    Append,
+    Read,
+}
+
 #[derive(Debug, Default)]
 struct State {
     generation: u64,
-    /// Allocated on demand, because most logs of a large node are idle.
-    places: Vec<Place>,
-    next: usize,
+    /// The oldest is first. Allocated on demand, because most logs of a large node are idle.
+    rings: [VecDeque<Place>; 2],
 }
 
-/// A ring of the start positions of recently used batches.
+/// The start positions of recently used batches.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     state: Mutex<State>,
@@ -32,26 +39,31 @@ impl Positions {
     /// The segment and position of the batch that begins at `offset`.
     pub(crate) fn get(&self, offset: Offset) -> Option<(Offset, u64)> {
         let state = lock(&self.state);
-        let known = state.places.iter();
+        let known = state.rings.iter().flatten();
         known.filter(|place| place.offset == offset).map(|p| (p.base_offset, p.position)).next()
     }
 
     /// Caches a position that was seen in `generation`, unless segments were truncated or replaced since.
-    pub(crate) fn put(&self, generation: u64, offset: Offset, base_offset: Offset, position: u64) {
+    pub(crate) fn put(
+        &self,
+        by: Access,
+        generation: u64,
+        offset: Offset,
+        base_offset: Offset,
+        position: u64,
+    ) {
         let mut state = lock(&self.state);
         if state.generation != generation {
             return;
         }
-        if state.places.iter().any(|place| place.offset == offset) {
+        let ring = &mut state.rings[by as usize];
+        if ring.iter().any(|place| place.offset == offset) {
             return;
         }
-        let next = state.next;
-        let place = Place { offset, base_offset, position };
-        match state.places.get_mut(next) {
-            Some(oldest) => *oldest = place,
-            None => state.places.push(place),
+        if ring.len() == PLACES {
+            ring.pop_front();
         }
-        state.next = (next + 1) % PLACES;
+        ring.push_back(Place { offset, base_offset, position });
     }
 
     /// Empties the cache, because segments are being truncated or replaced.

@@ -6,7 +6,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::Blocking;
@@ -21,7 +20,9 @@ use crate::format::epoch_cache::EpochEntry;
 use crate::format::producer_state::ProducerStates;
 use crate::format::salvage::is_displaced;
 use crate::format::txn_index::AbortedTxn;
+use crate::partition::cold_reads::is_cached;
 use crate::partition::log::LogView;
+use crate::partition::positions::Access;
 use crate::partition::segment::Segment;
 use crate::partition::shared::Shared;
 
@@ -29,6 +30,8 @@ use crate::partition::shared::Shared;
 const RETRIES: usize = 8;
 /// From this size on, a read costs far more than the system call for a header.
 const PROBE_FROM_BYTES: usize = 64 << 10;
+/// Copying more would delay the other tasks of an async thread.
+const CACHED_BYTES_MAX: usize = 2 << 20;
 
 /// The result of a read.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -88,7 +91,7 @@ impl LogReader {
     }
 
     /// As [`LogReader::read`], but returns `None` instead of waiting for the disk: if the position of `offset` needs an
-    /// index lookup, or the bytes are not in the page cache.
+    /// index lookup, or the bytes are not in the page cache. It also declines to copy more than 2 MiB.
     ///
     /// # Errors
     /// As [`LogReader::read`].
@@ -117,31 +120,9 @@ impl LogReader {
         if let Some(read) = self.read_cached(offset, max_bytes, upper_bound, min_one_batch)? {
             return Ok(read);
         }
-        Ok(self.read_cold(blocking, (offset, max_bytes), upper_bound, min_one_batch).await?.0)
-    }
-
-    /// As [`LogReader::read`], on the blocking pool. Also returns how long a consumer should then pause, so that a
-    /// saturated disk keeps up with its writes. Cancel safe.
-    ///
-    /// # Errors
-    /// As [`LogReader::read`].
-    pub async fn read_cold(
-        &self,
-        blocking: Blocking,
-        (offset, max_bytes): (Offset, usize),
-        upper_bound: Offset,
-        min_one_batch: bool,
-    ) -> Result<(LogRead, Duration)> {
         Buffer::provide(max_bytes);
         let reader = self.clone();
-        let cold = move || {
-            let (clock, dir) = (&reader.shared.clock, reader.shared.dir());
-            let began = clock.monotonic();
-            let read = reader.read(offset, max_bytes, upper_bound, min_one_batch)?;
-            let pause = dir.note_read(began, clock.monotonic(), read.records.len() as u64);
-            Ok((read, pause))
-        };
-        blocking.run(cold).await
+        blocking.run(move || reader.read(offset, max_bytes, upper_bound, min_one_batch)).await
     }
 
     pub(super) fn read_from(&self, wanted: ReadRequest, from: Source) -> Result<Option<LogRead>> {
@@ -179,7 +160,7 @@ impl LogReader {
     }
 
     /// Returns the cached position of the first batch at or after `offset`. The inner `None` means a later segment.
-    fn known_position(&self, segment: &Segment, offset: Offset) -> Option<Option<u64>> {
+    pub(super) fn known_position(&self, segment: &Segment, offset: Offset) -> Option<Option<u64>> {
         let (base, position) = self.shared.positions.get(offset)?;
         // A position at the segment's end has no batch yet.
         (base == segment.base_offset).then(|| (position < segment.size()).then_some(position))
@@ -209,7 +190,17 @@ impl LogReader {
         let max_read = max_bytes.min(if verifies { left } else { below });
         let file = segment.log.get()?;
         let fetch = |bytes: usize| -> Result<Option<Buffer>> {
-            let mut buffer = Buffer::of(bytes.min(left));
+            let bytes = bytes.min(left);
+            // A read that misses the cache can still make Linux load its whole range, outside the read window.
+            let is_cold =
+                || matches!(is_cached(&*file, position..position + bytes as u64), Ok(false));
+            if from == Source::Memory
+                && bytes > PROBE_FROM_BYTES
+                && (bytes > CACHED_BYTES_MAX || is_cold())
+            {
+                return Ok(None);
+            }
+            let mut buffer = Buffer::of(bytes);
             let read = match from {
                 Source::Disk | Source::Scrub => file.read_at(buffer.as_mut(), position).map(Some),
                 Source::Memory => file.read_cached_at(buffer.as_mut(), position),
@@ -275,6 +266,7 @@ impl LogReader {
         }
         let next_position = position + end as u64;
         self.shared.positions.put(
+            Access::Read,
             generation,
             found.next_offset,
             segment.base_offset,

@@ -194,6 +194,7 @@ pub(crate) struct Shared {
     /// The epochs in the checkpoint file; `None` if they are unknown after a failed write.
     pub(crate) stored_epochs: Mutex<Option<EpochCache>>,
     pub(crate) positions: Positions,
+    pub(crate) is_reading_ahead: AtomicBool,
     pub(crate) copies: Mutex<Copies>,
     /// Incremented before and after segments are truncated or replaced, so it is odd meanwhile.
     pub(crate) generation: AtomicU64,

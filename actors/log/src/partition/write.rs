@@ -12,6 +12,7 @@ use crate::error::{At, Result};
 use crate::file_io::tail::TAIL_BYTES;
 use crate::format::producer_snapshot;
 use crate::partition::log::Log;
+use crate::partition::positions::Access;
 use crate::partition::preallocation::Spare;
 use crate::partition::segment::Segment;
 use crate::partition::shared::{Core, Shared, StagedBatch};
@@ -208,7 +209,7 @@ impl LogWriter {
         let mut position = start;
         let mut end = shared.view.log_end();
         let generation = shared.generation.load(Ordering::Acquire);
-        shared.positions.put(generation, first_offset, active.base_offset, start);
+        shared.positions.put(Access::Append, generation, first_offset, active.base_offset, start);
         for staged in group {
             let header = staged.batch.header();
             let noted = active.note(position, header, config.index_interval_bytes);
@@ -230,7 +231,7 @@ impl LogWriter {
         // Readers do not take the writer's lock, so the log end is published last: the bytes, epochs and transactions
         // below it must already be visible.
         active.set_size(position);
-        shared.positions.put(generation, end, active.base_offset, position);
+        shared.positions.put(Access::Append, generation, end, active.base_offset, position);
         shared.view.log_end.store(end, Ordering::Release);
         if config.sync == SyncMode::PageCache {
             // This mode acknowledges unsynced data. The recovery point still waits for a sync.

@@ -14,16 +14,16 @@ use odeon_model::{LeaderEpoch, Offset};
 use odeon_records::{BatchHeader, HEADER_BYTES};
 
 use crate::error::{At, Result};
+use crate::partition::cold_reads::{has_page, is_cached};
+use crate::partition::positions::Access;
 use crate::partition::reader::LogReader;
 
-/// The maximum size of a part.
-pub const PART_BYTES_MAX: usize = 1 << 20;
 /// Fewer bytes are cheaper to copy.
 const PART_BYTES_MIN: u64 = 64 << 10;
-/// Smaller batches would need too many header reads.
-const BATCH_BYTES_MIN: usize = 8 << 10;
-/// The kernel reads ahead and evicts files in pieces of about this size.
-const PROBE_EVERY: usize = 128 << 10;
+/// Batches that are smaller on average would need too many header reads.
+const BATCH_BYTES_MIN: u64 = 8 << 10;
+/// More header reads would delay the other tasks of an async thread.
+const BATCHES_MAX: u64 = 1_024;
 
 /// Whole batches in a segment's file. Keeps the file open.
 #[derive(Debug)]
@@ -61,8 +61,8 @@ impl LogPart {
 }
 
 impl LogReader {
-    /// Returns the batches that [`LogReader::read_cached`] would read, for a zero-copy send. Returns `None` if they are
-    /// few or small, must be verified, are not in the page cache, or are on a simulated disk.
+    /// Returns all the batches that [`LogReader::read`] would, for a zero-copy send. Returns `None` if they are few or
+    /// small, must be verified, have several epochs, are not all in the page cache, or are on a simulated disk.
     ///
     /// # Errors
     /// As [`LogReader::read`].
@@ -82,9 +82,11 @@ impl LogReader {
                 return Ok(None);
             };
             let below = self.bytes_below(segment, position, upper_bound);
-            let limit = position + max_bytes.min(PART_BYTES_MAX).min(below) as u64;
-            let limit = limit.min(segment.log.written_to());
-            if limit < position + PART_BYTES_MIN || self.must_verify(segment, position) {
+            let limit = position + max_bytes.min(below) as u64;
+            if limit < position + PART_BYTES_MIN
+                || limit > segment.log.written_to()
+                || self.must_verify(segment, position)
+            {
                 return Ok(None);
             }
             let file = segment.log.get()?;
@@ -92,13 +94,14 @@ impl LogReader {
                 return Ok(None);
             }
             let offsets = offset..upper_bound.min(self.view().log_end());
-            let (end, next_offset) =
-                whole_batches(&*file, position..limit, offsets, self.epoch_at(offset))
-                    .at("reading", &segment.log.path())?;
-            if end < position + PART_BYTES_MIN {
+            let found = whole_batches(&*file, position..limit, offsets, self.epoch_at(offset));
+            let found = found.at("reading", &segment.log.path())?;
+            let Some((end, next_offset)) =
+                found.filter(|(end, _)| *end >= position + PART_BYTES_MIN)
+            else {
                 return Ok(None);
-            }
-            self.shared.positions.put(generation, next_offset, base_offset, end);
+            };
+            self.shared.positions.put(Access::Read, generation, next_offset, base_offset, end);
             Ok(Some(LogPart {
                 file,
                 position,
@@ -109,48 +112,37 @@ impl LogReader {
     }
 }
 
-/// Returns the position and the offset after the last batch that is within both ranges and in the page cache.
+/// Returns the position and the offset after the last batch that is within both ranges. Returns `None` unless all
+/// of those batches suit a part, because a client must not get fewer for its sake.
 fn whole_batches(
     file: &dyn DiskFile,
     places: Range<u64>,
     offsets: Range<Offset>,
     epoch: Option<LeaderEpoch>,
-) -> io::Result<(u64, Offset)> {
-    let (mut end, mut next_offset) = (places.start, offsets.start);
-    let mut before = (end, next_offset);
+) -> io::Result<Option<(u64, Offset)>> {
+    let (mut end, mut next_offset, mut batches) = (places.start, offsets.start, 0);
     let mut head = [0; HEADER_BYTES];
-    while file.read_cached_at(&mut head, end)?.is_some() {
-        let Ok(header) = BatchHeader::parse(&head) else {
-            break;
+    while end < places.end {
+        let is_read = file.read_cached_at(&mut head, end)?.is_some();
+        let Some(header) = BatchHeader::parse(&head).ok().filter(|_| is_read) else {
+            return Ok(None);
         };
         let behind = end + header.size_bytes() as u64;
-        let fits = behind <= places.end
-            && header.size_bytes() >= BATCH_BYTES_MIN
-            && epoch.is_none_or(|epoch| header.partition_leader_epoch == epoch)
-            && header.base_offset >= next_offset
-            && header.last_offset() < offsets.end;
-        if !fits || !is_cached(file, end..behind)? {
+        if behind > places.end || header.last_offset() >= offsets.end {
             break;
         }
-        before = (end, next_offset);
-        (end, next_offset) = (behind, header.next_offset());
+        let suits = batches < BATCHES_MAX
+            && behind - places.start >= batches * BATCH_BYTES_MIN
+            && epoch.is_none_or(|epoch| header.partition_leader_epoch == epoch)
+            && header.base_offset >= next_offset;
+        if !suits || !is_cached(file, end..behind)? {
+            return Ok(None);
+        }
+        (end, next_offset, batches) = (behind, header.next_offset(), batches + 1);
     }
     // A cached header indicates that the end of the previous batch is cached too. The last batch may still be loading
     // from the disk, which would block the send.
-    match end > places.start && file.read_cached_at(&mut [0], end - 1)?.is_none() {
-        true => Ok(before),
-        false => Ok((end, next_offset)),
-    }
-}
-
-/// Samples whether a range is in the page cache. Skips its start, which the caller has just read.
-fn is_cached(file: &dyn DiskFile, places: Range<u64>) -> io::Result<bool> {
-    for place in places.step_by(PROBE_EVERY).skip(1) {
-        if file.read_cached_at(&mut [0], place)?.is_none() {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    Ok((batches > 0 && has_page(file, end - 1)?).then_some((end, next_offset)))
 }
 
 #[cfg(test)]
@@ -209,17 +201,16 @@ mod tests {
         let bytes: Vec<u8> = (0..3).flat_map(batch).collect();
         let (all, one) = (bytes.len() as u64, bytes.len() as u64 / 3);
         let mut file = PartlyCached { bytes, warm: 0 };
-        for (warm, batches) in [(all, 3), (all - 1, 2), (one * 2 + 100, 2), (one + 100, 1), (50, 0)]
-        {
+        for warm in [all, all - 1, one * 2 + 100, one + 100, 50] {
             file.warm = warm;
             let found = whole_batches(&file, 0..all, 0..3, None).unwrap();
-            assert_eq!(found, (one * batches, batches as Offset), "{warm}");
+            assert_eq!(found, (warm == all).then_some((all, 3)), "{warm}");
         }
         file.warm = all;
         for (batch, epoch) in [5_i32, 5, 6].into_iter().enumerate() {
             file.bytes[batch * one as usize + 12..][..4].copy_from_slice(&epoch.to_be_bytes());
         }
-        let found = whole_batches(&file, 0..all, 0..3, Some(5)).unwrap();
-        assert_eq!(found, (one * 2, 2), "a part ends with its epoch");
+        let found = [2, 3].map(|end| whole_batches(&file, 0..all, 0..end, Some(5)).unwrap());
+        assert_eq!(found, [Some((one * 2, 2)), None], "a part has one epoch");
     }
 }

@@ -53,9 +53,8 @@ fn a_zero_copy_send_has_the_same_bytes_as_a_read() {
             let read = reader.read(offset, max_bytes, bound, false).unwrap();
             // The previous read has cached the position.
             if let Some(part) = reader.part(offset, max_bytes, bound).unwrap() {
-                let size = part.size_bytes();
-                assert!(size <= max_bytes && part.next_offset() <= read.next_offset);
-                assert_eq!(sent(part).unwrap(), read.records[..size]);
+                assert_eq!(part.next_offset(), read.next_offset);
+                assert_eq!(sent(part).unwrap(), read.records);
                 parts += 1;
             }
             if read.next_offset == offset {

@@ -82,21 +82,3 @@ fn concurrent_syncs_count_their_time_once() {
     path.note(ms(1_000), ms(2_000), 1);
     assert!(path.is_direct());
 }
-
-#[test]
-fn consumers_pause_after_cold_reads_only_as_far_as_writes_need_a_saturated_disk() {
-    let ms = Duration::from_millis;
-    let saturated = |written: u64| {
-        let mut path = WritePath::default();
-        assert_eq!(path.note_read(ms(0), ms(900), 128 - written), ms(0));
-        path.note(ms(0), ms(1_000), written);
-        path
-    };
-    let pause = |written| saturated(written).note_read(ms(1_000), ms(1_032), 1);
-    assert_eq!([0, 1, 32, 64, 128].map(pause), [0, 1, 32, 64, 64].map(ms));
-
-    let mut path = saturated(64);
-    assert_eq!(path.note_read(ms(1_000), ms(1_500), 1), MAX_READ_PAUSE);
-    assert_eq!(path.note_read(ms(1_540), ms(1_550), 1), ms(200));
-    assert_eq!(path.note_read(ms(1_550), ms(1_551), 1), ms(0));
-}

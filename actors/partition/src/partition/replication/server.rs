@@ -5,18 +5,21 @@
 //! Each node has at most one session: a new one ends the previous one.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::locks;
-use odeon_kernel::{Blocking, SharedClock, Waiter, Watch, spawn};
+use odeon_kernel::{Blocking, SharedClock, TaskGuard, Waiter, Watch, spawn};
+use odeon_log::{ColdRange, LoadPriority};
 use odeon_mesh::{Chunk, DataService, Mesh, ReplyLimits, decode};
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 
 use super::Key;
+use super::catch_up::{CatchUp, Reading};
 use super::session::{DeferredWatermarks, Follower, Next};
 use super::subscription::{Queue, Subscription};
 use super::wire::{
@@ -34,7 +37,11 @@ mod sessions;
 #[cfg(test)]
 mod tests;
 
-use reading::{Space, put_head, read};
+use reading::{Found, Space, put_head, read};
+
+/// How much is loaded from the disk for a follower at a time, and for one that would not finish otherwise.
+const LOAD_BYTES: u64 = 2 << 20;
+const URGENT_LOAD_BYTES: u64 = 8 << 20;
 
 /// Serves the followers of other nodes. Clones share the state.
 #[derive(Debug, Clone)]
@@ -80,6 +87,9 @@ struct Entry {
     last_report: Option<(u64, Report)>,
     /// Whether a throttle timer is running for this follower.
     has_throttle_timer: bool,
+    catch_up: CatchUp,
+    /// Ends its load when the follower leaves the session.
+    load: Option<TaskGuard<()>>,
 }
 
 impl Drop for Entry {
@@ -278,8 +288,11 @@ impl ReplicaServer {
         if is_throttled {
             space.bytes = space.bytes.min(MIN_REPLY_BYTES);
         }
+        let from = follower.at.log_end;
+        let reading = session.catch_up(key, |loads| loads.reading(from, leader.high_watermark))?;
         match next {
             Next::Nothing => return None,
+            Next::Send if reading == Reading::Later => return None,
             Next::SendWatermark if session.queue.is_eager.load(Ordering::SeqCst) => {}
             Next::SendWatermark => {
                 session.watermarks().defer(key);
@@ -292,9 +305,16 @@ impl ReplicaServer {
                 let head = self.inner.blocking.run(move || reader.head_at(owner, start));
                 put_head(&mut part, head.await, space.bytes);
             }
-            Next::Send => match read(view?, follower.at, space, self.inner.blocking).await {
-                Ok(Some(read)) if view?.reader.provenance() == part.provenance => {
-                    (part.records, part.is_piece) = read;
+            Next::Send => match read(view?, follower.at, space, reading, self.inner.blocking).await
+            {
+                Ok(Found::Records(records, is_piece))
+                    if view?.reader.provenance() == part.provenance =>
+                {
+                    (part.records, part.is_piece) = (records, is_piece);
+                }
+                Ok(Found::Cold(range)) => {
+                    self.load(session, key, range, from..leader.log_end, is_throttled);
+                    return None;
                 }
                 // The batch does not fit, or compaction replaced a segment during the read.
                 Ok(_) => {
@@ -315,6 +335,31 @@ impl ReplicaServer {
             throttle.spend(part.records.size_bytes());
         }
         Some(part)
+    }
+
+    /// Loads a follower's next records in the background, and then queues the follower.
+    fn load(
+        &self,
+        session: &Arc<Session>,
+        key: Key,
+        range: ColdRange,
+        missing: Range<i64>,
+        is_throttled: bool,
+    ) {
+        let mut entries = session.entries();
+        let Some(entry) = entries.get_mut(&key) else {
+            return;
+        };
+        let (priority, bytes) = match entry.catch_up.begin_load(missing) {
+            LoadPriority::Urgent if !is_throttled => (LoadPriority::Urgent, URGENT_LOAD_BYTES),
+            _ => (LoadPriority::Background, LOAD_BYTES),
+        };
+        let (session, blocking) = (session.clone(), self.inner.blocking);
+        entry.load = Some(TaskGuard::spawn(async move {
+            range.at_least(bytes).load(blocking, priority).await;
+            session.catch_up(key, CatchUp::end_load);
+            session.wake(key);
+        }));
     }
 
     /// Whether a throttled follower must wait, which an ISR member never does. If so, it is queued again when the quota

@@ -11,11 +11,14 @@ use odeon_metadata::{MetadataImage, TopicImage};
 use odeon_model::{ErrorCode, NodeId};
 
 use super::lookup;
-use super::read::{Admitted, Limits, Read, admit, end, holds, read_records, reported};
+use super::read::{
+    Admitted, Limits, MAX_READ_TIME, Read, admit, end, holds, read_records, reported,
+};
 use super::replica_selector::{nearer, selects_by_rack};
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 use crate::response_budget::SMALL_BYTES;
+use crate::response_writer::YIELD_BYTES;
 use crate::session::{Conditions, EntryId, Found, Plan, Reported, Source, TopicRef, Visit, Wanted};
 
 /// A fetch that lacks fewer bytes than this reads again at once, which is cheaper than estimating the logs' growth.
@@ -23,6 +26,8 @@ const COMPARED_BYTES: usize = 16 << 10;
 /// A fetch with more failed partitions returns their errors without waiting for memory. Their number is not bounded by
 /// the partitions that exist, and the fetch would hold their state meanwhile.
 const MAX_WAITING_ERRORS: usize = 1_000;
+/// The largest batch of a topic with default settings.
+const USUAL_BATCH_BYTES: usize = 1 << 20;
 
 /// One partition that a fetch reads.
 #[derive(Debug)]
@@ -252,30 +257,36 @@ impl Reading {
     /// Reads every part. Returns how many bytes are missing, which is 0 if the response must be sent now.
     async fn read_all(&mut self, context: &RequestContext) -> usize {
         let budget = &context.gateway.responses;
-        let max_bytes = budget.reserve(&context.memory, self.limits.max_bytes);
+        let mut memory = budget.reserve(&context.memory, self.limits.max_bytes);
         let limits = Limits {
-            max_bytes,
-            min_bytes: self.limits.min_bytes.min(max_bytes),
-            is_shortened: self.limits.is_shortened || max_bytes < self.limits.max_bytes,
+            min_bytes: self.limits.min_bytes.min(memory),
+            is_shortened: self.limits.is_shortened || memory < self.limits.max_bytes,
             ..self.limits
         };
+        let clock = &context.node().clock;
+        let deadline = clock.monotonic() + MAX_READ_TIME;
         let errors = self.parts.iter().filter(|part| part.source.is_err());
         let may_wait =
             errors.count() <= MAX_WAITING_ERRORS || !budget.is_contended(&context.memory);
-        let first = first(&self.plan, limits, &self.parts);
-        let mut total = 0;
+        let first = first(&self.plan, Limits { max_bytes: memory, ..limits }, &self.parts);
+        let (mut total, mut yielded_at) = (0, 0);
         let mut urgent = false;
         let (mut is_full, mut has_more) = (false, false);
         let (last, first) = self.parts.split_at_mut(first);
         for part in first.iter_mut().chain(last) {
+            if total >= yielded_at + YIELD_BYTES {
+                yielded_at = total;
+                tokio::task::yield_now().await;
+            }
             let left = limits.max_bytes.saturating_sub(total);
-            let left = if is_full { 0 } else { left };
+            let mut left = if is_full { 0 } else { left };
             let read = match &part.source {
                 Ok(Source { view, .. }) if part.nearer >= 0 => {
                     Read { offsets: reported(view), ..Read::default() }
                 }
                 Ok(Source { view, .. }) => {
-                    match admit(view, &part.wanted, limits, left, total == 0 && may_wait) {
+                    match admit(view, &part.wanted, limits, (left, memory), total == 0 && may_wait)
+                    {
                         Admitted::Answered(read) => read,
                         Admitted::Reads(range, offsets) => {
                             read_records(context, view, range, offsets).await
@@ -289,6 +300,11 @@ impl Reading {
                 _ => read,
             };
             total += part.read.records.len();
+            // Records that are sent from their file take no memory.
+            if part.read.part.is_none() {
+                left = left.min(memory);
+                memory = memory.saturating_sub(part.read.records.len());
+            }
             // Clients retry without a backoff, so an error of remote storage waits like an empty result.
             urgent |= (part.read.error.is_some() && !part.read.is_remote)
                 || part.read.diverging.is_some();
@@ -296,13 +312,34 @@ impl Reading {
             // The partition that does not fit comes first in the next fetch. Searching the others for batches that fit
             // into the remaining bytes would cost more than it gains.
             let fills = usize::try_from(part.wanted.max_bytes).is_ok_and(|most| left <= most);
-            is_full |= limits.is_shortened && part.read.has_more && fills;
+            let rest = left.saturating_sub(part.read.records.len());
+            let is_little = rest < total / 16 || limits.is_shortened && rest < USUAL_BATCH_BYTES;
+            is_full |= part.read.has_more && fills && is_little;
+            is_full |=
+                part.read.next_offset.is_some() && total > 0 && clock.monotonic() >= deadline;
             has_more |= part.read.has_more;
+        }
+        if has_more {
+            self.read_ahead(context);
         }
         // Waiting cannot add to a response that is already full.
         match urgent || has_more && total > 0 {
             true => 0,
             false => limits.min_bytes.saturating_sub(total),
+        }
+    }
+
+    /// Starts to load about two more responses, so that the disk works while the client does.
+    fn read_ahead(&self, context: &RequestContext) {
+        let has_records =
+            |part: &&Part| part.wanted.fetch_offset < part.read.offsets.high_watermark;
+        let share = self.limits.max_bytes / self.parts.iter().filter(has_records).count().max(1);
+        for Part { source, read, .. } in self.parts.iter().filter(|part| part.read.has_more) {
+            if let (Ok(source), Some(offset), 1..) = (source, read.next_offset, read.records.len())
+            {
+                let bytes = 2 * read.records.len().min(share) as u64;
+                source.view.reader.read_ahead(context.node().blocking, offset, bytes);
+            }
         }
     }
 }

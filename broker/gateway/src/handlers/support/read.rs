@@ -1,11 +1,13 @@
 //! Reads one partition for a fetch. Records are read only into memory that the response budget has granted.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_actors::partition::PartitionView;
 use odeon_actors::tiering::RemoteRead;
-use odeon_log::{AbortedTxn, LogError, LogPart, LogPlace, LogRead};
+use odeon_kernel::clock::timeout;
+use odeon_log::{AbortedTxn, LoadPriority, Located, LogError, LogPart, LogPlace, LogRead};
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::FetchRequest;
 use odeon_protocol::messages::fetch_response::AbortedTransaction;
@@ -15,6 +17,10 @@ use crate::context::RequestContext;
 use crate::quotas::ClientQuotas;
 use crate::response_writer::placeholder;
 use crate::session::{Reported, Wanted};
+
+/// A busy disk must not make a client time out. After this long, a fetch returns what it has, and a partition that is
+/// still loading is read directly.
+pub(super) const MAX_READ_TIME: Duration = Duration::from_secs(5);
 
 /// The limits of a fetch, for all its partitions together.
 #[derive(Debug, Clone, Copy)]
@@ -57,6 +63,8 @@ pub(super) struct Read {
     pub(super) aborted: Vec<AbortedTransaction>,
     /// Whether more records are readable after these.
     pub(super) has_more: bool,
+    /// The offset after the records, if they are from the local log.
+    pub(super) next_offset: Option<i64>,
     /// Whether the offset is in remote storage. Reading again may then find more, although the log has not changed.
     pub(super) is_remote: bool,
     pub(super) diverging: Option<(i32, i64)>,
@@ -87,6 +95,8 @@ pub(super) enum Admitted {
 pub(super) struct Range {
     offset: i64,
     max_bytes: usize,
+    /// The limit for records that are copied to memory, at most `max_bytes`.
+    memory_bytes: usize,
     bound: i64,
     at_least_one: bool,
     committed: bool,
@@ -114,11 +124,12 @@ pub(super) fn end(view: &PartitionView, offsets: Reported, limits: Limits) -> Op
     view.reader.place(offsets.readable_end(limits.committed))
 }
 
+/// Checks a partition of a response that can take `left_bytes` more, of which `memory_bytes` may be in memory.
 pub(super) fn admit(
     view: &PartitionView,
     wanted: &Wanted,
     limits: Limits,
-    left_bytes: usize,
+    (left_bytes, memory_bytes): (usize, usize),
     first: bool,
 ) -> Admitted {
     let offsets = reported(view);
@@ -154,6 +165,7 @@ pub(super) fn admit(
     let range = Range {
         offset: wanted.fetch_offset,
         max_bytes,
+        memory_bytes: max_bytes.min(memory_bytes),
         bound,
         at_least_one: first,
         committed: limits.committed,
@@ -177,7 +189,7 @@ pub(super) async fn read_records(
             result.error = Some(ErrorCode::NotLeaderOrFollower);
             return result;
         }
-        match remote.try_read(view, range.offset, range.max_bytes, range.bound) {
+        match remote.try_read(view, range.offset, range.memory_bytes, range.bound) {
             Ok(RemoteRead::Local(offset)) => {
                 range.offset = offset;
                 continue;
@@ -185,7 +197,7 @@ pub(super) async fn read_records(
             Ok(RemoteRead::Records(read, aborted)) => {
                 if let Some(bytes) = read.too_large_bytes.filter(|_| range.at_least_one) {
                     context.gateway.responses.wait_for(&context.memory, bytes).await;
-                    range.max_bytes = bytes;
+                    (range.max_bytes, range.memory_bytes) = (range.max_bytes.max(bytes), bytes);
                     continue;
                 }
                 if range.committed && !read.records.is_empty() {
@@ -222,6 +234,7 @@ async fn read_local(
     match read.await {
         Ok((read, part, aborted)) => Read {
             has_more: read.next_offset < bound,
+            next_offset: Some(read.next_offset),
             records: read.records,
             part,
             aborted: aborted.into_iter().map(told_aborted).collect(),
@@ -247,35 +260,37 @@ async fn read_batches(
     range: Range,
 ) -> Result<(LogRead, Option<LogPart>), LogError> {
     let (gateway, reader) = (&context.gateway, &view.reader);
-    let (offset, mut max_bytes, bound) = (range.offset, range.max_bytes, range.bound);
+    let (offset, mut max_bytes, bound) = (range.offset, range.memory_bytes, range.bound);
+    let (blocking, mut is_loaded) = (gateway.node.blocking, false);
     loop {
         if context.parts.is_some()
-            && let Some(part) = reader.part(offset, max_bytes, bound)?
+            && let Some(part) = reader.part(offset, max_bytes.max(range.max_bytes), bound)?
+            && let Some(records) = placeholder(part.size_bytes())
         {
-            let read = LogRead {
-                records: placeholder(part.size_bytes()),
-                next_offset: part.next_offset(),
-                ..LogRead::default()
-            };
+            let read = LogRead { records, next_offset: part.next_offset(), ..LogRead::default() };
             return Ok((read, Some(part)));
         }
-        if max_bytes > range.max_bytes {
+        if max_bytes > range.memory_bytes {
             gateway.responses.wait_for(&context.memory, max_bytes).await;
         }
-        let read = match reader.read_cached(offset, max_bytes, bound, false)? {
-            Some(read) => read,
-            None => {
-                let read =
-                    reader.read_cold(gateway.node.blocking, (offset, max_bytes), bound, false);
-                let (read, pause) = gateway.read_cold(read).await?;
-                if !pause.is_zero() {
-                    gateway.node.clock.sleep(pause).await;
+        let wanted = (offset, max_bytes);
+        let read = if is_loaded {
+            gateway.read_cold(reader.read_aside(blocking, wanted, bound, false)).await?
+        } else if let Some(read) = reader.read_cached(offset, max_bytes, bound, false)? {
+            read
+        } else {
+            match gateway.read_cold(reader.read_unless_cold(blocking, wanted, bound)).await? {
+                Located::Read(read) => read,
+                Located::Cold(cold) => {
+                    let load = Box::pin(cold.load(blocking, LoadPriority::Requested));
+                    let _ = timeout(&*gateway.node.clock, MAX_READ_TIME, load).await;
+                    is_loaded = true;
+                    continue;
                 }
-                read
             }
         };
         if let Some(bytes) = read.too_large_bytes.filter(|_| range.at_least_one) {
-            max_bytes = bytes;
+            (max_bytes, is_loaded) = (bytes, false);
             continue;
         }
         return Ok((read, None));

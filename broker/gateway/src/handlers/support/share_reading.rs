@@ -221,10 +221,14 @@ impl<'a> ShareReading<'a> {
             current_leader_epoch: -1,
             last_fetched_epoch: -1,
         };
-        match admit(log, &wanted, self.limits, bytes, at_least_one) {
+        match admit(log, &wanted, self.limits, (bytes, bytes), at_least_one) {
             Admitted::Answered(read) => read,
             Admitted::Reads(range, offsets) => {
-                read_records(self.context, log, range, offsets).await
+                let read = read_records(self.context, log, range, offsets).await;
+                if let Some(next) = read.next_offset.filter(|_| read.has_more) {
+                    log.reader.read_ahead(self.context.node().blocking, next, 2 * bytes as u64);
+                }
+                read
             }
         }
     }

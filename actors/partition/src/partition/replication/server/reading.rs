@@ -5,11 +5,25 @@ use std::os::fd::BorrowedFd;
 
 use bytes::Bytes;
 use odeon_kernel::Blocking;
-use odeon_log::{LogError, LogHead, LogPart, PART_BYTES_MAX};
+use odeon_log::{ColdRange, Located, LogError, LogHead, LogPart};
 use odeon_mesh::{Chunk, FileRange};
 
+use crate::partition::replication::catch_up::Reading;
 use crate::partition::replication::wire::{Outcome, Part, Position};
 use crate::partition::view::PartitionView;
+
+/// The most bytes of whole batches in one partition's part.
+const PART_BYTES_MAX: usize = 1 << 20;
+
+/// The result of reading for a follower.
+pub(super) enum Found {
+    /// Whole batches, or a piece of a large batch and whether more pieces follow.
+    Records(Chunk, bool),
+    /// The records must be loaded from the disk first.
+    Cold(ColdRange),
+    /// The first batch does not fit.
+    Nothing,
+}
 
 /// What a response can still take.
 #[derive(Debug, Clone, Copy)]
@@ -33,36 +47,50 @@ impl FileRange for Batches {
     }
 }
 
-/// Reads from the follower's log end: whole batches, or a piece of a large batch and whether more pieces follow.
-/// Returns `None` if the first batch does not fit.
+/// Reads from the follower's log end.
 pub(super) async fn read(
     view: &PartitionView,
     at: Position,
     space: Space,
+    reading: Reading,
     blocking: Blocking,
-) -> Result<Option<(Chunk, bool)>, LogError> {
+) -> Result<Found, LogError> {
     let (reader, from, bound) = (&view.reader, at.log_end, view.log_end_offset());
     if at.has_bytes == 0 {
+        let max_bytes = space.bytes.min(PART_BYTES_MAX);
         // The follower can verify only batches of this epoch against a concurrent truncation.
         if space.allows_files
             && reader.epoch_at(from) == Some(view.leader_epoch)
-            && let Some(part) = reader.part(from, space.bytes, bound)?
+            && let Some(part) = reader.part(from, max_bytes, bound)?
         {
-            return Ok(Some((Chunk::File(Box::new(Batches(part))), false)));
+            return Ok(Found::Records(Chunk::File(Box::new(Batches(part))), false));
         }
-        let range = (from, space.bytes.min(PART_BYTES_MAX));
-        let read = reader.read_aside(blocking, range, bound, false).await?;
+        let read = if reading == Reading::Now {
+            reader.read_aside(blocking, (from, max_bytes), bound, false).await?
+        } else if let Some(read) = reader.read_cached(from, max_bytes, bound, false)? {
+            read
+        } else {
+            match reader.read_unless_cold(blocking, (from, max_bytes), bound).await? {
+                Located::Read(read) => read,
+                Located::Cold(range) => return Ok(Found::Cold(range)),
+            }
+        };
+        if !read.records.is_empty() {
+            return Ok(Found::Records(Chunk::Memory(read.records), false));
+        }
         if read.too_large_bytes.is_none() {
-            return Ok((!read.records.is_empty()).then_some((Chunk::Memory(read.records), false)));
+            return Ok(Found::Nothing);
         }
     }
     if !space.is_first {
-        return Ok(None);
+        return Ok(Found::Nothing);
     }
     let reader = reader.clone();
     let piece =
         blocking.run(move || reader.read_piece(from, at.has_bytes as usize, space.bytes, bound));
-    Ok(piece.await?.map(|piece| (Chunk::Memory(piece.bytes), piece.has_more)))
+    Ok(piece
+        .await?
+        .map_or(Found::Nothing, |one| Found::Records(Chunk::Memory(one.bytes), one.has_more)))
 }
 
 /// Puts up to `max_bytes` of a head into a part, after the bytes that the follower has. If the head changes between

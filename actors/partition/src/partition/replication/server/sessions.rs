@@ -13,6 +13,7 @@ use odeon_model::LeaderEpoch;
 use super::{Entry, Session};
 use crate::partition::leader::Report;
 use crate::partition::replication::Key;
+use crate::partition::replication::catch_up::CatchUp;
 use crate::partition::replication::session::{DeferredWatermarks, Follower, Leader, Next, Tiers};
 use crate::partition::replication::subscription::Subscription;
 use crate::partition::replication::wire::{Change, Outcome, Part};
@@ -64,6 +65,8 @@ impl Session {
                 subscription,
                 last_report: None,
                 has_throttle_timer: false,
+                catch_up: CatchUp::default(),
+                load: None,
             };
             entries.insert(key, entry);
         }
@@ -144,6 +147,15 @@ impl Session {
         if let Some(entry) = self.entries().get(&key) {
             entry.subscription.wake();
         }
+    }
+
+    /// Calls `change` with the state of a follower's loads, unless the follower has left the session.
+    pub(super) fn catch_up<T>(
+        &self,
+        key: Key,
+        change: impl FnOnce(&mut CatchUp) -> T,
+    ) -> Option<T> {
+        self.entries().get_mut(&key).map(|entry| change(&mut entry.catch_up))
     }
 
     /// Marks a follower as throttled. Returns true if the caller must start the timer.
