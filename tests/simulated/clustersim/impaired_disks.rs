@@ -275,6 +275,18 @@ fn two_slow_disks_of_three_are_reported_until_their_repair_and_stay_in_sync() {
 }
 
 #[test]
+fn the_only_disk_is_reported_if_it_hangs_at_rest() {
+    simulate(ClusterBuilder::new(1), |cluster| async move {
+        cluster.clock().sleep(Duration::from_secs(60)).await;
+        let speed = DiskSpeed { latency: Duration::from_secs(25), ..SLOW };
+        cluster.throttle_disk(1, Some(("/data", speed)));
+        let message = report(&cluster, 1).await;
+        assert!(message.contains("has taken more than 15s"), "{message}");
+        cluster.throttle_disk(1, None);
+    });
+}
+
+#[test]
 fn the_only_disk_is_reported_while_its_syncs_take_seconds() {
     simulate(ClusterBuilder::new(1), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 1).await;

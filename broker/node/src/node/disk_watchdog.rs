@@ -35,7 +35,7 @@ pub(super) type HungDirs = watch::Sender<BTreeSet<PathBuf>>;
 pub(super) type ProbedDirs = watch::Sender<BTreeMap<Uuid, DiskReport>>;
 
 /// Starts a task on `system` for each log directory and for the metadata directory. A node without peers has no
-/// `hung`, because it can hand nothing over: it only measures its log directories, while they are in use.
+/// `hung`, because it can hand nothing over: it only measures its log directories, and less often at rest.
 pub(super) fn start(
     node: &NodeHandle,
     disk: &SharedDisk,
@@ -82,7 +82,7 @@ async fn monitor(
     while is_in_use() {
         let interval = meter.as_ref().map_or(Duration::MAX, Meter::interval);
         node.clock.sleep(interval.min(limit / PROBES_PER_TIMEOUT)).await;
-        if hung.is_none() && meter.as_ref().is_none_or(Meter::is_at_rest) {
+        if hung.is_none() && meter.as_ref().is_none_or(|one| one.may_rest(node.clock.monotonic())) {
             continue;
         }
         // A probe that fails has not hung. The logs handle full and failed disks when their own writes fail.

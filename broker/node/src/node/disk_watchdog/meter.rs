@@ -18,6 +18,8 @@ use super::episode::Episode;
 /// The longest time between two probes of a log directory.
 const INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(3);
+/// The longest time between two probes of a single node at rest.
+const REST_INTERVAL: Duration = Duration::from_secs(30);
 /// A mesh service that returns the speeds of a node's log directories. Release 0.1.4 lacks it.
 const SPEEDS: &str = "disk-speeds";
 const DEADLINE: Duration = Duration::from_millis(500);
@@ -72,9 +74,12 @@ impl Meter {
         if self.probes.is_idle() { IDLE_INTERVAL } else { INTERVAL }
     }
 
-    /// Whether the disk was idle and fast at the last probe, and has had no work since.
-    pub(super) fn is_at_rest(&self) -> bool {
-        self.probes.is_idle() && self.total_bytes() == self.bytes && self.dir.slowness().is_none()
+    /// Whether the disk was idle and fast at the last probe, has had no work since, and needs no probe yet.
+    pub(super) fn may_rest(&self, now: Duration) -> bool {
+        now + IDLE_INTERVAL < self.at + REST_INTERVAL
+            && self.probes.is_idle()
+            && self.total_bytes() == self.bytes
+            && self.dir.slowness().is_none()
     }
 
     fn total_bytes(&self) -> u64 {
