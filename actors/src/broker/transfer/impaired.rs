@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use odeon_kernel::clock::timeout;
-use odeon_metadata::{MetadataImage, PartitionImage};
+use odeon_metadata::{MetadataImage, NO_LEADER, PartitionImage};
 use odeon_model::{ErrorCode, TopicPartition, Uuid};
 
 use super::Key;
@@ -34,7 +34,11 @@ async fn close_replaced_leaders(arguments: &BrokerArguments) {
         let image = images.see();
         for Route { leader, view } in arguments.routing.all() {
             let current = image.partition_by_id(view.topic_id, view.partition);
-            if current.is_some_and(|one| one.leader_epoch > view.leader_epoch) {
+            let is_replaced = current.is_some_and(|one| {
+                one.leader_epoch > view.leader_epoch
+                    && ![NO_LEADER, arguments.node_id].contains(&one.leader)
+            });
+            if is_replaced && !view.is_closed() {
                 view.close();
                 leader.notify_closed();
             }
