@@ -89,6 +89,7 @@ pub struct DirState {
     is_impaired: AtomicBool,
     slowness: Mutex<Option<String>>,
     pub(crate) appended_bytes: AtomicU64,
+    pub(crate) compaction_bytes: AtomicU64,
     cold_read_bytes: AtomicU64,
     /// When the cluster was last recovered, in milliseconds since 1970; `i64::MIN` if never.
     pub(crate) recovered_ms: AtomicI64,
@@ -139,6 +140,7 @@ impl DirState {
             is_impaired: AtomicBool::new(false),
             slowness: Mutex::default(),
             appended_bytes: AtomicU64::new(0),
+            compaction_bytes: AtomicU64::new(0),
             cold_read_bytes: AtomicU64::new(0),
             recovered_ms: AtomicI64::new(i64::MIN),
             disk,
@@ -279,6 +281,11 @@ impl DirState {
     /// Returns the total size of the backlog that was read from the disk for consumers and followers.
     pub fn cold_read_bytes(&self) -> u64 {
         self.cold_read_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the total size of the reads and writes of compaction.
+    pub fn compaction_bytes(&self) -> u64 {
+        self.compaction_bytes.load(Ordering::Relaxed)
     }
 
     /// Sets whether the controller has isolated the directory, so that new logs avoid it.

@@ -235,6 +235,9 @@ impl Cleaning {
             (true, true) => self.learn(),
             (true, false) => self.rewrite(),
         };
+        if let Ok(CleaningStep::Went(bytes)) = &done {
+            self.log.directory().compaction_bytes.fetch_add(*bytes as u64, Ordering::Relaxed);
+        }
         match done {
             // The read failed because its segment was removed.
             Err(_) if !self.is_unchanged() => Ok(CleaningStep::Overtaken),

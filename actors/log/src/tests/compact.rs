@@ -112,6 +112,7 @@ fn the_newest_record_of_each_key_stays_at_its_offset() {
         let done = clean(&bed, &log).unwrap();
         assert_eq!(done.offsets, 0..6);
         assert!(done.bytes_after < done.bytes_before);
+        assert!(log.directory().compaction_bytes() >= done.bytes_before + done.bytes_after);
         let wanted = [(0, (1, Some(10))), (3, (2, Some(21))), (4, (3, Some(31)))];
         let wanted = [&wanted[..], &[(5, (4, Some(40))), (6, (4, Some(41)))]].concat();
         assert_eq!(all_content(&log), wanted, "the active segment stays");

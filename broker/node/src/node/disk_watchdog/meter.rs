@@ -60,7 +60,7 @@ pub(super) struct Meter {
     probed: ProbedDirs,
     probes: Probes,
     episode: Episode,
-    /// The directory's total of appended and read bytes at the time `at`.
+    /// The directory's total of appended, read and compacted bytes at the time `at`.
     bytes: u64,
     at: Duration,
 }
@@ -83,7 +83,7 @@ impl Meter {
     }
 
     fn total_bytes(&self) -> u64 {
-        self.dir.appended_bytes() + self.dir.cold_read_bytes()
+        self.dir.appended_bytes() + self.dir.cold_read_bytes() + self.dir.compaction_bytes()
     }
 
     /// Reports a probe that is still running after `limit`.
