@@ -103,6 +103,21 @@ pub async fn reports(client: &Client, application: &str) -> Result<Vec<Report>, 
     reports.into_values().filter_map(Result::transpose).collect()
 }
 
+/// Deletes the report of a task whose state is no longer torn, unless it was accepted.
+pub(super) async fn withdraw(
+    client: &Client,
+    application: &str,
+    task: String,
+) -> Result<(), Error> {
+    let reports = Box::pin(reports(client, application)).await?;
+    if reports.iter().any(|report| report.task == task && !report.is_accepted) {
+        let deletion = Record::to(topic_name(application)).partition(0).key(task);
+        let producer = client.producer(Default::default())?;
+        Box::pin(producer.send(deletion)).await?;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -62,6 +62,10 @@ pub(super) async fn establish(
         if report.reasons.is_empty() {
             baseline.ends.ends.extend(committed.ends.clone());
             baseline.must_commit = baseline.ends != committed;
+            let (client, application) = (&instance.context.client, instance.application());
+            if let Err(error) = Box::pin(torn::withdraw(client, application, report.task)).await {
+                tracing::warn!(application, task = %id, %error, "cannot check for an outdated report of torn state");
+            }
             return Ok(baseline);
         }
         if Box::pin(positions::find(instance, id)).await?.metadata != found.metadata {
