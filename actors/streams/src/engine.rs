@@ -132,9 +132,12 @@ impl Engine {
         config: EngineConfig,
     ) -> Self {
         let program = Arc::clone(&topology.programs[id.sub_topology]);
+        let metadata: Vec<&str> = metadata.into_iter().collect();
+        let waiting = metadata.iter().copied().find_map(times::waiting);
         let times = Times::decode(metadata, &program.clocks);
         let sealed_backlog = times.has_backlog;
-        let state = TaskState::new(topology, id, partitions.clone(), config, times);
+        let mut state = TaskState::new(topology, id, partitions.clone(), config, times);
+        state.actors.waiting = waiting;
         let sources = program.sources.iter().map(|spec| Source::new(spec, &state)).collect();
         Self {
             program,
@@ -263,6 +266,7 @@ impl Engine {
         task.commit_requested = false;
         // Downstream tasks wait for a commit without a backlog.
         self.moved |= self.sealed_backlog && !task.backlog;
+        self.moved |= self.started && task.actors.update_waiting(now);
         let actors = task.actors.seal();
         if !std::mem::take(&mut self.moved) && task.open.is_empty() && actors.started.is_empty() {
             return Ok(Sealed::Empty);
@@ -282,6 +286,7 @@ impl Engine {
             has_misplaced_keys: task.has_misplaced_keys,
         };
         bundle.metadata = times.encode(&self.program.clocks);
+        bundle.metadata.extend(task.actors.waiting.map(times::waiting_word));
         self.sealed_backlog = task.backlog;
         bundle.counters = std::mem::take(&mut task.counters);
         Ok(Sealed::Bundle(Box::new(bundle)))

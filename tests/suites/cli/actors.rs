@@ -139,6 +139,29 @@ async fn an_operator_sees_an_actor_skips_a_held_command_and_sends_each_dead_lett
     host.stop().await.unwrap();
     Box::pin(accept_a_torn_state(&shell, &client, &tills)).await;
     Box::pin(report_a_command_that_waits(&shell, &client, &tills)).await;
+    Box::pin(report_a_held_command(&shell, &client, &tills)).await;
+}
+
+async fn report_a_held_command(shell: &Shell, client: &Client, tills: &Durable<Till>) {
+    let old = Record::to("tills-commands").key(7_u64.to_be_bytes().to_vec()).timestamp_ms(1);
+    let unknown = old.value(r#""Audit""#).header("odeon-hold", "");
+    client.producer(Default::default()).unwrap().send(unknown).await.unwrap();
+    let is_reported =
+        || degraded(shell).is_some_and(|text| text.contains("`odeon actor list tills`"));
+    let host = tills.start(client).await.unwrap();
+    until("health reports the held command", is_reported);
+    host.stop().await.unwrap();
+
+    let (host, caller) = (tills.start(client).await.unwrap(), tills.connect(client).await.unwrap());
+    caller.tell(7_u64, Command::Add(0)).await.unwrap();
+    until("the next host has committed", || {
+        shell.json("actor show tills 7 --key-type u64 --json")["held"][1].is_object()
+    });
+    until("health still reports it", is_reported);
+    assert!(shell.ok("actor list tills", "").contains("Audit"));
+    shell.ok("actor skip tills 7 --key-type u64 --execute", "");
+    until("the actor has resumed", || degraded(shell).is_none());
+    host.stop().await.unwrap();
 }
 
 /// What a health check prints if it finds the cluster degraded.
@@ -177,7 +200,8 @@ async fn accept_a_torn_state(shell: &Shell, client: &Client, tills: &Durable<Til
     until("the task has reported", || report()["keys"][0] == "0x0000000000000007");
     assert!(format!("{:?}", host.status()).contains("`odeon actor accept tills`"));
     assert!(shell.ok("actor accept tills", "").contains("would accept the state of 1 task"));
-    assert_eq!(report()["is_accepted"], false);
+    let unaccepted = report();
+    assert_eq!(unaccepted["is_accepted"], false);
     for list in ["actor list", "actor list tills"] {
         assert!(shell.ok(list, "").contains("`odeon actor accept tills`"));
     }
@@ -188,5 +212,14 @@ async fn accept_a_torn_state(shell: &Shell, client: &Client, tills: &Durable<Til
     caller.ask(7_u64, Command::Add(1)).await.unwrap();
     assert_eq!(shell.json("actor show tills 7 --key-type u64 --json")["state"]["coins"]["2"], 6);
     assert!(!shell.ok(HEALTH, "").contains("tills"));
+    host.stop().await.unwrap();
+
+    let task = unaccepted["task"].as_str().unwrap().to_owned();
+    let outdated = Record::to("tills-torn").key(task).json(&unaccepted);
+    client.producer(Default::default()).unwrap().send(outdated).await.unwrap();
+    assert!(shell.ok(HEALTH, "").contains("no host is running"));
+    let host = tills.start(client).await.unwrap();
+    caller.ask(7_u64, Command::Add(0)).await.unwrap();
+    assert!(!shell.ok(HEALTH, "").contains("tills"), "a clean start withdraws the report");
     host.stop().await.unwrap();
 }

@@ -140,6 +140,8 @@ pub(crate) struct Activity {
     pub(super) tick: Option<i64>,
     /// The reason, and the time until which it is shown.
     problems: BTreeMap<(ProblemKind, Bytes), (String, i64)>,
+    /// Since when some actor has waited for another release, and until when health shows that.
+    pub(crate) waiting: Option<(i64, i64)>,
     pub(super) warnings: [WarningLimit; 4],
 }
 
@@ -187,6 +189,16 @@ impl Activity {
         if self.problems.len() > MAX_PROBLEMS {
             self.problems.pop_last();
         }
+    }
+
+    /// Returns whether `waiting` has changed, so that it must be committed.
+    pub(crate) fn update_waiting(&mut self, now: i64) -> bool {
+        let shown = self.problems.iter().filter(|((kind, _), _)| *kind == ProblemKind::Waiting);
+        let held = (self.counts.held > 0).then_some(i64::MAX);
+        let until = held.or(shown.map(|(_, (_, until))| *until).max()).filter(|until| *until > now);
+        let since = self.waiting.map_or(now, |(since, _)| since);
+        let waiting = until.map(|until| (since, until));
+        std::mem::replace(&mut self.waiting, waiting) != waiting
     }
 
     pub(super) fn resolve(&mut self, kind: ProblemKind, key: &Bytes) {

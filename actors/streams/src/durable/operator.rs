@@ -332,6 +332,8 @@ impl Actors {
         if to.caller.is_some() {
             self.report(ProblemKind::Waiting, &command.key, &reason, false, task);
         }
+        let earlier = task.actors.waiting.filter(|(_, until)| *until >= task.now);
+        task.actors.waiting = earlier.or(Some((command.stored_at, task.now)));
         Ok(to.caller.is_none().then_some(Waits(reason)))
     }
 

@@ -9,6 +9,7 @@
 //! | `-DELAY` | The operator of the preceding clock waits for a watermark, and its time is this much lower. |
 //! | `b` | The task has a backlog of results that are due. |
 //! | `m` | The task has seen a key outside the partition that murmur2 gives it. |
+//! | `wSINCE+UNTIL` | Durable actors wait for another release between these decimal times. For `Admin::health`. |
 //! | `@ID` | The id of the offset's topic, which the runtime appends. |
 //!
 //! The runtime also appends the words of `runtime/log_ends.rs`.
@@ -101,6 +102,16 @@ pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     let mut words = text.split(' ');
     let is_ours = words.next() == Some(VERSION);
     words.filter(move |_| is_ours)
+}
+
+pub(crate) fn waiting_word((since, until): (i64, i64)) -> String {
+    format!(" w{since}+{until}")
+}
+
+pub(crate) fn waiting(metadata: &str) -> Option<(i64, i64)> {
+    let (since, until) =
+        words(metadata).find_map(|word| word.strip_prefix('w')?.split_once('+'))?;
+    since.parse().ok().zip(until.parse().ok())
 }
 
 pub(crate) fn with_topic_id(metadata: &str, id: impl std::fmt::Display) -> String {

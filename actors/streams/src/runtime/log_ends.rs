@@ -107,7 +107,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::engine::times::{Times, topic_id};
+    use crate::engine::times::{Times, topic_id, waiting};
 
     fn decode(metadata: &str) -> LogEnds {
         LogEnds::decode(&[(0, 10), (1, 11)].into(), metadata)
@@ -122,6 +122,9 @@ mod tests {
         assert_eq!((&*text, topic_id(new)), (new, Some("id")));
         assert_eq!(Times::decode([new], &[10, 11]), Times::decode([old], &[10, 11]));
         assert!(decode(old).ends.is_empty());
+        let marked = "1 a=64 w5+9 @id #f a:10 b<0";
+        assert_eq!((waiting(marked), decode(marked)), (Some((5, 9)), decode(new)));
+        assert_eq!(Times::decode([marked], &[10, 11]), Times::decode([old], &[10, 11]));
         assert!(ends.precedes("1 b:1") && !ends.precedes(new));
         ends.advance(0, None, None);
         ends.advance(1, Some(5), checksum(b"1234", Some(b"56789".as_slice())));

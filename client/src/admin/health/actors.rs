@@ -8,10 +8,11 @@ use odeon_model::{ErrorCode, TopicPartition};
 use serde_json::Value;
 
 use super::problems::{list, problem};
-use super::{HealthProblem, ProblemKind, is_unauthorized};
+use super::{HealthProblem, ProblemKind};
 use crate::state_reader::StateReader;
 use crate::{
-    Admin, ClientError, Cluster, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Start, Topic,
+    Admin, ClientError, Cluster, CommittedOffset, ConsumerConfig, Isolation, OffsetReset,
+    OffsetSpec, Start, Topic,
 };
 
 /// How long a command may stay unhandled. It is twice the default timeout of an ask.
@@ -33,10 +34,6 @@ impl Admin {
         limit: Duration,
     ) -> (Vec<HealthProblem>, Vec<String>) {
         let (topics, mut problems, mut hints) = (cluster.topics(), Vec::new(), Vec::new());
-        // A partition without a leader is a worse problem, and could block the requests.
-        if topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader.is_none()) {
-            return (problems, hints);
-        }
         let names =
             Vec::from_iter(topics.iter().filter_map(|one| one.name.strip_suffix("-topology")));
         for names in names.chunks(CONCURRENCY) {
@@ -65,47 +62,69 @@ impl Admin {
         found.unwrap_or_else(|error| {
             let text =
                 format!("It is unknown whether the application {name} has stopped: {error}.");
-            // A user who monitors the brokers need not have access to an application's records.
-            let is_denied = is_unauthorized(&error)
-                || error.code() == Some(ErrorCode::GroupAuthorizationFailed);
-            Some(if is_denied { Finding::Hint(text) } else { Finding::Problem(text) })
+            Some(Finding::Hint(text))
         })
     }
 
     async fn finding(&self, cluster: &Cluster, name: &str) -> Result<Option<Finding>, ClientError> {
+        let Some((symptom, advice)) = Box::pin(self.symptom_and_advice(cluster, name)).await?
+        else {
+            return Ok(None);
+        };
+        let has_host = match self.describe_group(name).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => false,
+            group => !group?.members.is_empty(),
+        };
+        // A standby cluster and a retired application have no host, which is no fault.
+        Ok(Some(if has_host {
+            Finding::Problem(format!("{symptom}. {advice}"))
+        } else {
+            Finding::Hint(format!("{symptom}, and no host is running."))
+        }))
+    }
+
+    async fn symptom_and_advice(
+        &self,
+        cluster: &Cluster,
+        name: &str,
+    ) -> Result<Option<(String, String)>, ClientError> {
         let topic = |suffix: &str| cluster.topic(&format!("{name}-{suffix}"));
         if let Some(reports) = topic("torn") {
             let tasks = Box::pin(self.torn_tasks(&reports.name)).await?;
             if tasks > 0 {
-                return Ok(Some(Finding::Problem(format!(
-                    "A torn state has stopped {tasks} of the tasks of {name}. `odeon actor accept {name}` lists the \
-                     keys that may be affected, and --execute resumes the tasks."
-                ))));
+                return Ok(Some((
+                    format!("A torn state has stopped {tasks} of the tasks of {name}"),
+                    format!(
+                        "`odeon actor accept {name}` lists the keys that may be affected, and --execute resumes the \
+                         tasks."
+                    ),
+                )));
             }
         }
         let Some(commands) = topic("timers-changelog").and(topic("commands")) else {
             return Ok(None);
         };
-        let overdue = Box::pin(self.overdue_partitions(name, commands)).await?;
-        if overdue.is_empty() {
+        let committed = self.group_offsets(name).await?;
+        let overdue = Box::pin(self.overdue_partitions(&committed, commands)).await?;
+        if !overdue.is_empty() {
+            let symptom = format!(
+                "Commands for the durable actors {name} have waited for over a minute in {}",
+                list(&overdue)
+            );
+            let advice = "A task has failed, a handler does not return, or the hosts are behind. Check their logs.";
+            return Ok(Some((symptom, advice.to_owned())));
+        }
+        let now_ms = self.client.clock().now_ms();
+        if !committed.values().any(|commit| has_lasting_wait(&commit.metadata, now_ms)) {
             return Ok(None);
         }
-        let has_host = match self.describe_group(name).await {
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => false,
-            group => !group?.members.is_empty(),
-        };
-        let symptom = format!(
-            "Commands for the durable actors {name} have waited for over a minute in {}",
-            list(&overdue)
-        );
-        // A standby cluster and a retired application have no host, which must not stop rolling restarts.
-        Ok(Some(if has_host {
-            Finding::Problem(format!(
-                "{symptom}. A task has failed, a handler does not return, or the hosts are behind. Check their logs."
-            ))
-        } else {
-            Finding::Hint(format!("{symptom}, and no host is running."))
-        }))
+        Ok(Some((
+            format!("Durable actors of {name} have waited for another release for over a minute"),
+            format!(
+                "`odeon actor list {name}` lists their held commands, and the hosts log the asks that wait. Deploy a \
+                 release that can handle them."
+            ),
+        )))
     }
 
     /// Counts the tasks whose last report is not accepted. `odeon_streams::torn` defines the records.
@@ -127,7 +146,7 @@ impl Admin {
     /// The partitions whose first unhandled command is too old. The lag would also count aborted records and markers.
     async fn overdue_partitions(
         &self,
-        group: &str,
+        committed: &BTreeMap<TopicPartition, CommittedOffset>,
         commands: &Topic,
     ) -> Result<Vec<TopicPartition>, ClientError> {
         let isolation = Isolation::ReadCommitted;
@@ -136,7 +155,6 @@ impl Admin {
             (TopicPartition::new(commands.name.clone(), one.index), OffsetSpec::Latest)
         }));
         let ends = self.list_offsets(&latest, isolation).await?;
-        let committed = self.group_offsets(group).await?;
         let mut unread = BTreeMap::new();
         for (partition, end) in ends {
             let end = end.ok_or_else(|| ClientError::NoLeader(partition.clone()))?.offset;
@@ -163,5 +181,23 @@ impl Admin {
         }
         overdue.sort();
         Ok(overdue)
+    }
+}
+
+/// Reads the word `wSINCE+UNTIL` of a task's commit, which `engine/times.rs` of `odeon_streams` defines.
+fn has_lasting_wait(metadata: &str, now_ms: i64) -> bool {
+    let word = metadata.split(' ').find_map(|word| word.strip_prefix('w')?.split_once('+'));
+    word.is_some_and(|(since, until)| {
+        since.parse::<i64>().is_ok_and(|since| since < now_ms - MAX_AGE_MS)
+            && until.parse::<i64>().is_ok_and(|until| until > now_ms)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_wait_counts_after_a_minute_and_until_it_expires() {
+        let lasts = |now_ms| super::has_lasting_wait("1 a=64 w0+600000 @id", now_ms);
+        assert_eq!([60_000, 60_001, 600_000].map(lasts), [false, true, false]);
     }
 }
