@@ -76,7 +76,8 @@ impl FollowerState {
 
     fn records(&mut self, part: &Part, own: LocalLog) -> Step {
         let (offset, bytes) = part.after;
-        if bytes == 0 {
+        // A late first piece of the previous batch must not become the start of the next one.
+        if bytes == 0 && (offset == own.log_end || !part.is_piece) {
             // The batch starts, or is being sent again.
             self.pieces.clear();
         } else if (offset, bytes) != (own.log_end, self.has_bytes()) {

@@ -109,6 +109,9 @@ fn a_batch_in_pieces_is_appended_when_its_last_piece_is_there() {
     let step = state.step(&piece(third, 80, false), own(5, None));
     assert_eq!(offsets(step), [(5, 13)]);
     assert_eq!(state.has_bytes(), 0);
+    let step = state.step(&piece(first, 0, true), own(14, None));
+    assert!(matches!(step, Step::FetchAgain), "{step:?}");
+    assert_eq!(state.has_bytes(), 0, "a late piece does not start the next batch");
 }
 
 #[test]
