@@ -26,7 +26,7 @@ pub(crate) struct ReadWindow {
 impl ReadWindow {
     /// The bytes that may be in flight, which are a multiple of [`WINDOW_BYTES_MIN`].
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes.next_multiple_of(WINDOW_BYTES_MIN).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)
+        (self.bytes - self.bytes % WINDOW_BYTES_MIN).max(WINDOW_BYTES_MIN)
     }
 
     /// Records a read from the disk. `appended_bytes` is the directory's running total.
@@ -39,10 +39,13 @@ impl ReadWindow {
         let quickest = self.quickest.get_or_insert(took);
         *quickest = took.min(if is_smallest { *quickest + *quickest / 100 } else { *quickest });
         let is_queued = took > QUICK_READ.max(*quickest * 2);
-        self.bytes = match is_queued && ended < self.idle_at {
-            true => self.bytes() / 2,
-            false => self.bytes() + WINDOW_BYTES_MIN,
+        let bytes = match (ended < self.idle_at, is_queued) {
+            (true, true) => self.bytes / 2,
+            // A few quick reads between two syncs do not show that the disk has capacity to spare.
+            (true, false) => self.bytes + WINDOW_BYTES_MIN / 16,
+            (false, _) => self.bytes + WINDOW_BYTES_MIN,
         };
+        self.bytes = bytes.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
     }
 }
 
@@ -59,7 +62,7 @@ mod tests {
             let (mb_s, latency_us) = (20 + rng.below(2_000), rng.below(10_000));
             let (mut window, mut now, mut appended) = (ReadWindow::default(), Duration::ZERO, 0);
             let mut run = |written: u64| {
-                let end = now + 3 * IDLE_AFTER;
+                let end = now + 10 * IDLE_AFTER;
                 while now < end {
                     let began = now;
                     now += Duration::from_micros(latency_us + window.bytes() / mb_s);
@@ -71,7 +74,8 @@ mod tests {
             let quick_us = 5_000.max(2 * (latency_us + WINDOW_BYTES_MIN / mb_s)) + 1;
             let quick_bytes = ((quick_us - latency_us) * mb_s).min(WINDOW_BYTES_MAX);
             for _ in 0..2 {
-                let expected = quick_bytes / 2..=quick_bytes + WINDOW_BYTES_MIN;
+                let least = (quick_bytes / 2).saturating_sub(WINDOW_BYTES_MIN);
+                let expected = least..=quick_bytes + WINDOW_BYTES_MIN;
                 assert!(expected.contains(&run(1)), "seed {seed}");
                 assert_eq!(run(0), WINDOW_BYTES_MAX, "seed {seed}");
             }
