@@ -5,7 +5,8 @@
 //! ```text
 //! odeon connector create feed --class Feed --set topic=tickets --set url=http://localhost:8000/tickets
 //! odeon connector create archive --class Archive --set topics=tickets --set url=http://localhost:8000/archive \
-//!     --set errors.tolerance=all --set errors.deadletterqueue.topic.name=rejected-tickets
+//!     --set errors.tolerance=all --set errors.deadletterqueue.topic.name=rejected-tickets \
+//!     --set errors.deadletterqueue.context.headers.enable=true
 //! ```
 //!
 //! The program's `--help` shows how to select another cluster.
@@ -41,17 +42,17 @@ async fn post(http: &Client, api: &Api, tickets: Vec<Ticket>) -> Result<()> {
     send(request.body(serde_json::to_vec(&tickets)?)).await.map(drop)
 }
 
-/// The worker halves a batch after any error. A ticket that is rejected alone is a bad record.
+/// The worker halves a batch after any error. A ticket that is rejected alone is a bad record. Without a
+/// delay in seconds, the worker's backoff applies.
 async fn send(request: RequestBuilder) -> Result<Response> {
     let response = request.send().await?;
     let header = response.headers().get("retry-after");
     let seconds = header.and_then(|value| value.to_str().ok()?.parse().ok());
-    let delay = Duration::from_secs(seconds.unwrap_or(1));
     let reason = format!("the API responded with {}", response.status());
-    match response.status().as_u16() {
-        200..300 => Ok(response),
-        400 => Err(Reject::new(reason).into()),
-        429 => Err(RetryAfter::new(delay, reason).into()),
+    match (response.status().as_u16(), seconds.map(Duration::from_secs)) {
+        (200..300, _) => Ok(response),
+        (400, _) => Err(Reject::new(reason).into()),
+        (429 | 503, Some(delay)) => Err(RetryAfter::new(delay, reason).into()),
         _ => Err(ConnectError::retriable(reason)),
     }
 }
@@ -99,7 +100,8 @@ pub(crate) mod tests {
             let mut body = vec![0; length.unwrap_or("0").parse().ok()?];
             reader.read_exact(&mut body).ok()?;
             let (status, body) = respond(head.first()?, str::from_utf8(&body).ok()?);
-            let headers = "retry-after: 0\r\nlocation: /\r\nconnection: close";
+            let delay = if status == 429 { "retry-after: 0\r\n" } else { "" };
+            let headers = format!("{delay}location: /\r\nconnection: close");
             write!(stream, "HTTP/1.1 {status} Mock\r\n{headers}\r\n\r\n{body}").ok()
         };
         std::thread::Builder::new().spawn(move || {
