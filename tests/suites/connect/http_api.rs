@@ -184,6 +184,9 @@ async fn a_new_built_in_sink_is_told_the_settings_that_read_a_functions_records(
         json!({"connector.class": "FileStreamSink", "topics": "t", "file": bench.path("out")});
     let response = bench.api.send("PUT", "/connectors/file/config", config.clone()).await;
     assert_eq!(response.status, 400);
+    config["value.converter"] = json!("JsonConverter");
+    let named = bench.api.send("PUT", "/connectors/file/config", config.clone()).await;
+    assert_eq!(named.body, response.body, "it expects schemas by default");
     let (_, advice) = response.body["message"].as_str().unwrap().split_once("; set ").unwrap();
     for (key, value) in advice.split(", ").map(|setting| setting.split_once('=').unwrap()) {
         config[key] = json!(value);

@@ -140,7 +140,7 @@ pub(super) async fn validate(
     Ok((plugin.clone(), review, secrets))
 }
 
-/// The error of a new sink whose default converter cannot read the plain JSON that a source writes to its topic.
+/// The error of a new sink whose converter, by a default, cannot read the plain JSON that a source writes to its topic.
 fn missing_converters(
     worker: &Shared,
     rights: &Rights,
@@ -158,7 +158,8 @@ fn missing_converters(
         && !value.properties.contains_key("schema.content");
     let needs_schema = needs_envelope || worker.catalog.mapping(&value.class).is_some();
     let state = worker.state.borrow();
-    if !value.is_default || !needs_schema || state.has(&parsed.common.name) {
+    let is_default = value.is_default || needs_envelope && schemas.is_none();
+    if !is_default || !needs_schema || state.has(&parsed.common.name) {
         return None;
     }
     let sources = state.connectors.iter().filter(|(_, source)| {
@@ -176,7 +177,7 @@ fn missing_converters(
         (matches || sink.keys.topics.contains(topic)) && rights.may_read(topic)
     })?;
     let message = format!(
-        "A source writes JSON without schemas to {topic}, which the default converters cannot read; set \
+        "A source writes JSON without schemas to {topic}, which this sink's converters cannot read; set \
          key.converter=StringConverter, value.converter=JsonConverter, value.converter.schemas.enable=false"
     );
     Some(ConfigError::new("value.converter", message))
