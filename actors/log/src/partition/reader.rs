@@ -174,6 +174,8 @@ impl LogReader {
         usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX)
     }
 
+    /// Reads batches of one segment. A large read from memory samples the page cache first, because a miss could make
+    /// Linux load its whole range outside the read window.
     fn read_part(
         &self,
         segment: &Segment,
@@ -191,7 +193,6 @@ impl LogReader {
         let file = segment.log.get()?;
         let fetch = |bytes: usize| -> Result<Option<Buffer>> {
             let bytes = bytes.min(left);
-            // A read that misses the cache can still make Linux load its whole range, outside the read window.
             let is_cold =
                 || matches!(is_cached(&*file, position..position + bytes as u64), Ok(false));
             if from == Source::Memory
