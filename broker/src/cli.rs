@@ -47,6 +47,7 @@ mod secure;
 mod selection;
 mod spellings;
 mod start;
+mod suggestion;
 mod text_file;
 mod text_stream;
 mod topic;
