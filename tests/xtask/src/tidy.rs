@@ -98,9 +98,11 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "kernel", "schema", "model",
         ],
     ),
+    ("odeon-record-tools", &["formats", "client", "records"]),
     (
         "odeon-console",
         &[
+            "record-tools",
             "gateway",
             "actors",
             "metadata",
@@ -155,6 +157,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "mirror",
             "streams",
             "console",
+            "record-tools",
             "gateway",
             "formats",
             "connect-copy",

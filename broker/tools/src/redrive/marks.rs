@@ -8,25 +8,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use odeon_client::{Client, ConsumedRecord, Record, Topic};
 use odeon_records::crc_of_both;
 
-use super::letter::{field, header};
-use super::{find_topic, read};
-use crate::cli::Failure;
+use super::{Error, find_topic, read};
+use crate::letter::{Context, header};
 
 /// Names the failed record as `TOPIC:PARTITION:OFFSET:CRC:TIMESTAMP`. The last two distinguish records with one offset,
 /// as in a recreated topic. The timestamp is empty if the letter has none.
 fn origin(letter: &ConsumedRecord) -> Option<String> {
-    let [topic, partition, offset, timestamp] =
-        ["topic", "partition", "offset", "timestamp"].map(|name| field(letter, name));
+    let context = Context::of(&letter.headers)?;
     let crc = crc_of_both(
         letter.key.as_deref().unwrap_or_default(),
         letter.value.as_deref().unwrap_or_default(),
     );
     Some(format!(
         "{}:{}:{}:{crc:08x}:{}",
-        topic?,
-        partition?,
-        offset?,
-        timestamp.unwrap_or_default()
+        context.topic()?,
+        context.partition()?,
+        context.offset()?,
+        context.timestamp_ms().map(|time| time.to_string()).unwrap_or_default()
     ))
 }
 
@@ -42,11 +40,7 @@ pub(super) struct Marks {
 }
 
 impl Marks {
-    pub(super) async fn load(
-        client: &Client,
-        letters: &Topic,
-        name: &str,
-    ) -> Result<Self, Failure> {
+    pub(super) async fn load(client: &Client, letters: &Topic, name: &str) -> Result<Self, Error> {
         let mut marks = Self {
             topic: name.to_owned(),
             letters_id: letters.id.to_string(),
@@ -69,7 +63,7 @@ impl Marks {
                 .poll(|mark| parse(mark).ok_or_else(|| "its key is invalid".to_owned()))
                 .await?
             {
-                if let Some(at) = at.map_err(Failure::new)? {
+                if let Some(at) = at.map_err(Error::Unreadable)? {
                     let target = String::from_utf8_lossy(mark.value.as_deref().unwrap_or_default());
                     marks
                         .records

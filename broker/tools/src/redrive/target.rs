@@ -6,12 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odeon_client::state_reader::{StateReader, ends};
-use odeon_client::{Client, ConfigResource, ConsumedRecord, Record, Topic};
-use odeon_model::ErrorCode;
+use odeon_client::{Client, ConfigResource, ConsumedRecord, ErrorCode, Record, Topic};
 
-use super::letter::field;
-use super::{find_topic, partitions, read};
-use crate::cli::Failure;
+use super::{Error, find_topic, partitions, read};
+use crate::letter::Context;
 
 /// More than the framing of a batch with one record, or of one header.
 const OVERHEAD_BYTES: usize = 100;
@@ -44,15 +42,11 @@ fn digest(value: Option<&Bytes>) -> u64 {
 }
 
 fn failed_offset(letter: &ConsumedRecord) -> Option<i64> {
-    field(letter, "offset")?.parse().ok()
+    Context::of(&letter.headers)?.offset()
 }
 
 impl Target {
-    pub(super) async fn open(
-        client: &Client,
-        name: &str,
-        overwrites: bool,
-    ) -> Result<Self, Failure> {
+    pub(super) async fn open(client: &Client, name: &str, overwrites: bool) -> Result<Self, Error> {
         let mut target = Self { topic: find_topic(client, name).await?, ..Self::default() };
         if target.topic.is_none() {
             return Ok(target);
@@ -63,14 +57,12 @@ impl Target {
                 return Err(error.into());
             }
             Err(_) if overwrites => return Ok(target),
-            configs => configs.map_err(|error| {
-                Failure::from(error)
-                    .hint("Allow DescribeConfigs, or add --overwrite if it is not compacted.")
-            })?,
+            configs => configs.map_err(Error::ConfigsDenied)?,
         };
         let value = |key: &str| configs.iter().find(|one| one.name == key)?.value.as_deref();
-        let unknown =
-            || Failure::new(format!("the cluster does not report the cleanup.policy of {name}"));
+        let unknown = || {
+            Error::Unreadable(format!("the cluster does not report the cleanup.policy of {name}"))
+        };
         target.is_compacted = value("cleanup.policy").ok_or_else(unknown)?.contains("compact");
         target.max_bytes = value("max.message.bytes").and_then(|text| text.parse().ok());
         Ok(target)
@@ -84,7 +76,7 @@ impl Target {
     }
 
     /// Reads the protected keys' values up to the topic's current end.
-    pub(super) async fn catch_up(&mut self, client: &Client) -> Result<(), Failure> {
+    pub(super) async fn catch_up(&mut self, client: &Client) -> Result<(), Error> {
         let Some(topic) = self.topic.as_ref().filter(|_| !self.keys.is_empty()) else {
             return Ok(());
         };
@@ -95,7 +87,7 @@ impl Target {
         // The second pass reads what was written during a long first one.
         for _ in 0..2 {
             if !reader.extend_to(topic.id, &ends(client, &partitions(topic)).await?) {
-                return Err(Failure::new(format!(
+                return Err(Error::Unreadable(format!(
                     "{} was truncated while it was read",
                     topic.name
                 )));
@@ -125,12 +117,15 @@ impl Target {
     }
 
     /// Notes that the letter is sent. Returns false if it would replace a value that may be newer.
-    pub(super) fn claim_key(&mut self, letter: &ConsumedRecord, name: &str) -> bool {
-        let Some(key) = letter.key.as_deref().and_then(|key| self.keys.get_mut(key)) else {
+    pub(super) fn claim_key(&mut self, letter: &ConsumedRecord, record: &Record) -> bool {
+        let Some(key) = record.key.as_deref().and_then(|key| self.keys.get_mut(key)) else {
             return true;
         };
         let value = digest(letter.value.as_ref());
-        if field(letter, "topic") == Some(name) {
+        // A letter that does not say where it came from may be from this topic.
+        if Context::of(&letter.headers)
+            .is_none_or(|context| context.topic() == Some(&*record.topic))
+        {
             // A key that is gone from the record's own topic was deleted later.
             let is_deleted = key.latest.is_empty() && letter.value.is_some();
             return !is_deleted && key.latest.values().all(|latest| *latest == value);
