@@ -65,11 +65,3 @@ struct SaslReference;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/connect/writing.md")]
 struct WritingConnectors;
-
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/reference/connect-writing.md")]
-struct ConnectorReference;
-
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/connect/worker.md")]
-struct OwnWorker;

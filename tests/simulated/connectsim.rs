@@ -1,6 +1,10 @@
 //! Connect workers on a simulated cluster: failover, zombies and reconfiguration from a seed.
 //!
 //! `cargo xtask sim --suite connect` runs many seeds.
+//!
+//! A seed kills and freezes workers, cuts them off from the control topic, isolates brokers or cuts their power, and
+//! changes task counts. Two injected bugs test the checks: reading positions before fencing, and committing unflushed
+//! offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Fixed limits. The manual lists them in `docs/reference/connect-running.md`.
+//! Fixed limits. The manual lists them in `docs/connect/running.md`.
 
 use std::time::Duration;
 

@@ -99,6 +99,10 @@ pub trait Sink: Sized + Send + 'static {
     fn open(config: Self::Config, task: &TaskContext) -> impl Future<Output = Result<Self>> + Send;
 
     /// Writes or buffers records. The records of a partition arrive in order.
+    ///
+    /// Prefer [`SinkRecord::reject`] to returning a [`Reject`](crate::Reject) or the error of `to_serde`, after which
+    /// the sink is opened again at its last commit. Those are ordinary errors if `flush` has held records back, or if
+    /// you wrap them with `ConnectError::retriable`.
     fn put(&mut self, records: &[SinkRecord]) -> impl Future<Output = Result<()>> + Send;
 
     /// Makes the records durable, and returns the offsets that are safe to commit.

@@ -35,6 +35,11 @@ impl Plugin {
     /// gets the last committed position. If it returns no records and keeps its position, the worker waits for up to
     /// 100 ms before the next call, unless it has a longer [poll interval](Self::poll_interval).
     ///
+    /// The position is stored as `{"position": ...}` in the partition `{"source": "function"}`. The task stops if that
+    /// does not fit `P`, or if `P` would drop a field that is neither null nor at its default, as after a rollback. A
+    /// float that is not finite stops the task if it is in the position, and otherwise makes a bad record. A poll
+    /// interval of a second or more replaces the backoff after an error, up to an hour.
+    ///
     /// ```
     /// let plugin = odeon_connect::Plugin::source_fn("Numbers", async |_: &(), last: &mut u64| {
     ///     *last += 1;
@@ -73,6 +78,9 @@ impl Plugin {
     /// records are delivered again in smaller batches, and after a crash of the worker, those since the last commit
     /// (at-least-once). A [`RetryAfter`](crate::RetryAfter) sets the delay. A record for which the function returns a
     /// [`Reject`](crate::Reject) when it is alone in its batch is a bad record.
+    ///
+    /// Up to `tasks.max` tasks call the function concurrently. After half a second of retries, a task pauses that
+    /// partition. For headers and offsets, implement `FromRecord` for a type that does not implement `Deserialize`.
     ///
     /// ```
     /// let plugin = odeon_connect::Plugin::sink_fn("Printer", async |_: &(), numbers: Vec<u64>| {
