@@ -13,6 +13,32 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! `default-features = false` leaves out Streams.
+//!
+//! # Avro types
+//!
+//! | Avro | Rust |
+//! |---|---|
+//! | `boolean`, `float`, `double`, `string` | `bool`, `f32`, `f64`, and a type that serializes as text |
+//! | `int`, `long` | any integer type of up to 64 bits; a value out of range is an error |
+//! | `bytes`, `fixed`, `array`, `map` | `Vec<u8>`, `[u8; N]`, `Vec<T>`, and a map with `String` keys |
+//! | `record`, `enum` | a struct or an enum with the same names, in any order |
+//! | a union with `null` | `Option<T>` |
+//! | a union of several types | an enum with the branches' full names, as in `#[serde(rename = "shop.Card")]` |
+//! | a logical type | its underlying type; a decimal is its unscaled big-endian bytes |
+//!
+//! A record of another version is resolved with defaults, aliases and promotions. It is rejected if a decimal's scale
+//! or a time's unit differs, or if a promotion would round an integer.
+//!
+//! # Limits
+//!
+//! - Protobuf types come from `prost` 0.14, and a record of another message is rejected.
+//! - With JSON Schema, defaults come only from `#[serde(default)]`.
+//! - Schema ids are read from the prefix or a header, and written as a prefix. A global table reads only the prefix.
+//! - Schema rules, such as field encryption, are not applied. A writer rejects a schema that has them.
+//! - An Avro record nests at most 100 levels, and expands to at most a million values more than it has bytes.
+//! - A `Registry` and its serdes cache about 64 MiB of parsed schemas.
 
 mod avro;
 mod registry;
@@ -26,5 +52,5 @@ pub use registry::{Registry, Serde};
 pub use schema::Schema;
 
 #[cfg(all(doctest, feature = "streams"))]
-#[doc = include_str!("../../../docs/serdes.md")]
+#[doc = include_str!("../../../docs/registry.md")]
 struct Manual;
