@@ -16,7 +16,7 @@ pub(super) enum UserCommand {
     Add(AddArgs),
     /// List the users and their mechanisms.
     List(ListArgs),
-    /// Remove a user. Connections that are logged in stay open until they must re-authenticate.
+    /// Remove a user. The user's connections close if no credential is left for their listener.
     Remove(RemoveArgs),
 }
 
