@@ -55,10 +55,6 @@ struct Queues;
 struct Embedding;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/reference/typed-consumers.md")]
-struct TypedConsumersReference;
-
-#[cfg(doctest)]
 #[doc = include_str!("../../docs/security/logins.md")]
 struct SaslReference;
 

@@ -194,6 +194,17 @@ pub struct ConsumerMetrics {
 ///
 /// A consumer that is dropped without [`close`](Self::close) stays in its group until its session times out.
 /// Other members then read the records after its last commit again.
+///
+/// With `OffsetReset::Latest` and automatic commits, a new group commits its starting offsets before it reads, so an
+/// early crash skips nothing. Deliveries to actors and typed consumers do the same.
+///
+/// If a topic is deleted and created again, the consumer warns and reads the new topic from its beginning, even with
+/// `OffsetReset::Latest`. With `OffsetReset::Error`, polls fail until you `seek`. A partition that is assigned after
+/// the deletion starts by the reset policy.
+///
+/// Committing a position of the deleted topic fails with `UNKNOWN_TOPIC_OR_PARTITION`. Brokers check this from
+/// OffsetCommit version 10 and TxnOffsetCommit version 6. With older ones, the client can check only its cached
+/// metadata.
 #[derive(Debug)]
 pub struct Consumer {
     client: Client,

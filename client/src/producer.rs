@@ -207,6 +207,10 @@ impl Drop for Urgent<'_> {
 ///
 /// Clones share the buffer, the connections and the order. [`Producer::close`] closes all of them and sends what is
 /// buffered. Dropping the last clone without it discards unsent records.
+///
+/// A record fails with "outcome unknown" if its acknowledgement was lost and the broker cannot recognize the retry, for
+/// example after `max.message.bytes` was lowered or an Apache Kafka broker restarted. The producer continues with later
+/// records, or aborts its transaction. Java's producer resends the record instead, which can store it twice.
 #[derive(Clone)]
 pub struct Producer {
     client: Client,

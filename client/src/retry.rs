@@ -1,4 +1,8 @@
 //! Deadlines and rate-limited warnings for retries. Time is injected, so that simulations are deterministic.
+//!
+//! A coordinator or a partition that has been failing for five seconds is logged, and again every minute. After
+//! `THROTTLING_QUOTA_EXCEEDED` (KIP-599), only the rejected topics are retried. After `REBOOTSTRAP_REQUIRED`
+//! (KIP-1102), the client forgets the brokers and connects to the bootstrap addresses again.
 
 use std::time::Duration;
 

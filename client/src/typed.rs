@@ -62,6 +62,20 @@ pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # Stopping and rebalancing
+///
+/// A stop does not wait for a retry or a blocked record, and cancels the handlers that still run after its timeout.
+///
+/// Each commit's metadata names the finished records after the committed offset, so the next consumer repeats nothing.
+/// That takes up to 4 KiB for a partition. Those records are handled again if `offset.metadata.max.bytes` is lower,
+/// which is logged, after a reset of the offsets or a truncation of the log, and if the next consumer is another
+/// client.
+///
+/// A rebalance drains the revoked partitions in the same way, for up to half of `rebalance_timeout`. The default
+/// protocol revokes all partitions, so the group waits for its longest running call. A consumer that was removed from
+/// its group cancels its handlers when it learns of that. Until then, another member may handle the same records
+/// concurrently.
 #[derive(Debug, Clone)]
 #[must_use = "call `start` to run the consumer"]
 pub struct TypedConsumer {
@@ -102,6 +116,12 @@ impl Client {
 impl TypedConsumer {
     /// Sets how many records of each partition are handled concurrently, from 1 to 10,000. Records with the same key
     /// stay in order; records without a key do not. Default: 1, which keeps the whole partition in order.
+    ///
+    /// A partition handles at most `concurrency` records in the time of one call, and needs that many distinct keys.
+    ///
+    /// Other keys overtake a slow or frequent key by up to 10,000 records, while less than 4 MiB of the partition are
+    /// unfinished and memory allows. The distance is shorter if offsets have gaps: 5,000 records if each has its own
+    /// transaction.
     pub fn concurrency(mut self, concurrency: usize) -> Self {
         self.concurrency = concurrency;
         self
@@ -134,6 +154,9 @@ impl TypedConsumer {
 
     /// Sets the memory for the unfinished records of all partitions together, at least 1 MiB. Fetches add up to a
     /// quarter of it, and the batch that is being decoded. Default: 64 MiB.
+    ///
+    /// Half of the limit is reserved for the partitions in equal shares, so that blocked ones cannot stall the rest.
+    /// They can if their records are larger than a share, so allow four of your largest records for each partition.
     pub fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.max_buffered_bytes = bytes;
         self

@@ -44,6 +44,9 @@ pub struct ClientConfig {
     /// The timeout for establishing a connection (`socket.connection.setup.timeout.ms`). Default: 10 s.
     pub connect_timeout: Duration,
     /// The timeout for one response (`request.timeout.ms`). Default: 30 s.
+    ///
+    /// The time for which a broker throttles the connection (KIP-219) does not count, but it does count towards
+    /// `api_timeout` and `delivery_timeout`. A producer with `Acks::None` gets no throttle times.
     pub request_timeout: Duration,
     /// The timeout for a call, including its retries (`default.api.timeout.ms`). Default: 60 s.
     pub api_timeout: Duration,

@@ -5,6 +5,8 @@
 //! Invariants:
 //! - A request to an address that is still listed waits for its full timeout.
 //! - All waiting requests of a client share one check.
+//!
+//! The client also prefers another broker's metadata to one that names no controller or no brokers.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, Weak};

@@ -10,6 +10,8 @@
 //!   position moves only if the leader with the highest epoch rejects it again.
 //!
 //! At the end of its log, a deposed leader looks idle. The consumer therefore also verifies idle leaders periodically.
+//!
+//! A replica that does not respond delays the reset of a position by up to `api_timeout`.
 
 use std::time::Duration;
 

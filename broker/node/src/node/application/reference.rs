@@ -96,6 +96,18 @@ impl Router {
 ///
 /// It reaches a singleton on any node. For another actor, it reaches this node's instance, or any instance if this node
 /// does not add the actor.
+///
+/// # Limits
+///
+/// - Requests and replies are MessagePack, nested up to 64 levels. Each can have 256 KiB in serde's compact form, and
+///   768 KiB in the human-readable one. `Some(None)` and `Some(())` arrive as `None`.
+/// - serde cannot read `u128` or `i128` inside a tagged or untagged enum or a flattened field, nor a unit struct inside
+///   an untagged enum.
+/// - An actor can have 128 requests without a reply, and a node 1,024 in each direction. Further requests wait.
+/// - On the actor's node, 1,024 requests can wait for one actor, and 2,048 for all. Further ones are sent again with
+///   backoff, and lose their turn.
+/// - A request waits for its timeout, less the expected time of a reply, but for at least half of the timeout. It then
+///   fails as `Unavailable`.
 pub struct NamedRef<Q, R> {
     route: Route,
     types: PhantomData<fn(Q) -> R>,

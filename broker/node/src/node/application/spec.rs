@@ -96,7 +96,14 @@ impl fmt::Debug for Definition {
 /// An actor for [`NodeBuilder::actor`](crate::NodeBuilder::actor). It runs on a thread of its own, and is restarted
 /// with backoff whenever it ends. `Address` is ractor's `ActorRef` or actix's `Addr`.
 ///
-/// `docs/node-actors.md` has an example, the guarantees and the limits.
+/// `docs/node-actors.md` has an example and the guarantees.
+///
+/// The node must be a broker, and can have 256 actors. A name has 1 to 100 ASCII letters, digits, `.`, `_` and `-`. A
+/// start counts as failed if the actor ends before it has replied to a request or run for 5 s. If a singleton can start
+/// on no node, the nodes keep trying in turn.
+///
+/// When the actor ends, each of its subscriptions waits up to 3 s for the records in progress, commits and leaves its
+/// group. The node waits up to 10 s for that. The groups of a blocked thread wait for their session timeout.
 #[derive(Debug)]
 #[must_use = "pass it to NodeBuilder::actor"]
 pub struct ActorSpec<Address> {
