@@ -183,7 +183,7 @@ PAGES = {
     "connect/cdc.md": "its commands need a database, and some a running Debezium",
     "client.md": "its command builds documentation",
     "embedding.md": lambda reader: reader.follow(reader.block("--ephemeral"), '"bootstrap":'),
-    **{f"durable-{name}.md": "its commands need a compiled host" for name in ("actors", "calls", "deploys")},
+    **{f"durable-{name}.md": "its commands need a compiled host" for name in ("actors", "calls")},
     "streams/getting-started.md": streams,
     "durability.md": durability,
     "cluster.md": cluster,

@@ -87,6 +87,26 @@ use crate::{
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # Values of a newer release
+///
+/// The writer of a value marks the fields that hold their defaults, and an older host ignores those. Any other unknown
+/// field makes a command, a call, or a reply to another actor wait for a newer host. In a `JsonKey`, it makes the
+/// command a dead letter. A `Caller` gets only the fields of its own `Reply` type. A host needs a default for a field
+/// that a newer release has removed. These fields are never marked:
+///
+/// - One whose default varies, or looks like a time: a Unix time from 2017 to 2096, or a text that starts with an ISO
+///   date. A default that only differs between processes, such as a host name, is taken for a constant.
+/// - Those of a `JsonKey` or a `serde_json::Value`, and the entries of a map.
+/// - Those of a state that would exceed `max_record_bytes` with its marks.
+/// - Those beyond 16,384 different fields in one type.
+///
+/// `deny_unknown_fields` ignores marked fields, except in an untagged enum. In JSON, the marks add 32 bytes and up to
+/// one for each field.
+///
+/// A host finds unknown fields in enums and flattened fields by decoding test values, so `Deserialize` must not panic.
+/// After 256 KiB, it tests only one of the objects with the same path, tags and field names. A command fails if
+/// checking its call's argument needs more than 256 MiB. A `serde_json::Value` counts as keeping every field.
 pub trait DurableActor: Stored + Default {
     /// Identifies an actor.
     type Key: Key;
@@ -102,6 +122,20 @@ pub trait DurableActor: Stored + Default {
     /// Whether every command waits for a newer release while the state has a field that this one does not know and that
     /// does not have its default. Set it in new code. Default: no, so a command that seems to leave the field in place
     /// runs, and its changes and its reply are computed without the field.
+    ///
+    /// Without it, the host keeps unknown fields and variants until the handler removes their value. It sees only the
+    /// state before and after a command, so the actor still waits if the command:
+    ///
+    /// - has a marked field that the host does not know, which may be a reset. The host cannot see a field that
+    ///   `skip_serializing_if` omits;
+    /// - moves or copies such a value, or removes it while storing another value or replying with this one;
+    /// - changes an inner struct with or around such fields, or seems to replace the outermost struct;
+    /// - adds a struct that the command does not contain, while an inner value has unknown fields;
+    /// - makes a call, a `send`, a timer, a record, a later reply or a reply to another actor.
+    ///
+    /// The actor also waits if the unknown fields are in a map's key, or are all that distinguishes the elements of a
+    /// set, or if the check needs more than a million comparisons. A replacement that looks like none of these, such as
+    /// one with the same known fields, keeps the unknown fields of its predecessor.
     const STRICT_STATE: bool = false;
 
     /// Converts the state of a lower [`VERSION`](Self::VERSION). The result is stored with the actor's next change, so
@@ -127,6 +161,44 @@ pub trait DurableActor: Stored + Default {
 }
 
 /// The name and the settings of all actors of one [`DurableActor`] type.
+///
+/// # Topics
+///
+/// Any Kafka client can call an actor through these topics:
+///
+/// - `NAME-commands` has the actor's key, placed by murmur2, and the command as JSON, until it is handled. The optional
+///   headers are `request-id`, `reply-to` with `PARTITION:TOKEN`, `odeon-strict`, which rejects unknown fields, and
+///   `odeon-hold`, which also holds a command that does not decode. Hosts add `odeon-id` and `odeon-after`, and write
+///   records without a key to make timers fire.
+/// - `NAME-replies` has the `reply-to` as the key, and `{"ok":REPLY}`, `{"rejected":TEXT}`, `{"failed":TEXT}` or
+///   `{"unfinished":TEXT}`, for an hour. If the command has `request-id` and `odeon-notify`, `{"waiting":true}`
+///   precedes a later reply. With the header `odeon-retriable`, the request id is not used up.
+/// - `NAME-dead-letters` keeps failed commands indefinitely, with the error in the header `__streams.errors.message`.
+///
+/// If the command topic gets more partitions, hosts forward their commands, for which they need `Alter` on their
+/// changelogs. They also forward a command that was not placed by murmur2. A timer or another sender's command can
+/// overtake a forwarded one.
+///
+/// # Failures
+///
+/// - A handler that does not return blocks its partition until the process ends.
+/// - If the brokers reject a record, the partition restarts a few times to find its command, which then fails.
+/// - If the host may not write to an output topic, the partition stops, and no command is lost.
+/// - The open transaction of a dead host can delay other partitions until its session times out.
+/// - If the group's offsets expire or are moved back, commands that were already handled are skipped as `late`.
+/// - If the command topic is deleted, hosts stop within 30 s. After the reset, callers must connect again.
+///
+/// # Limits
+///
+/// - A key has at most 4 KiB, and a request id or a timer's name 256 bytes. An error's text is truncated to 1 KiB.
+/// - A command, a state, a reply, a call's argument and an emitted record each have at most 1 MiB (`max_record_bytes`).
+///   If you raise that after the first start, also raise `max.message.bytes` of the replies and dead letters.
+/// - The records, timers and calls of one command take at most 16 MiB together.
+/// - A command above `max_record_bytes` cannot be held, and stops its partition until you raise that setting.
+/// - Commands and replies are JSON: map keys are strings or numbers. A command, an argument or a reply with `NaN`,
+///   infinity or `Some` of a null value, such as `Some(None)`, does not encode. A caller gets `NotSent`, a handler's
+///   command fails, and a call's result becomes `OutcomeUnknown`. A state can have any float. A command that leaves
+///   `Some(None)` in it fails.
 #[derive(Clone)]
 #[must_use = "call `run` or `start` to host the actors, or `connect` to call them"]
 pub struct Durable<A> {
@@ -175,6 +247,9 @@ impl<A: DurableActor> Durable<A> {
     }
 
     /// Sets how long an actor remembers each id of [`Caller::ask_with_id`] and its outcome. Default: one day.
+    ///
+    /// A retry that reaches the brokers within this time is recognized, however long the hosts are down. The time must
+    /// be over by both the host's clock and the broker's.
     pub fn id_retention(self, id_retention: Duration) -> Self {
         Self { id_retention, ..self }
     }

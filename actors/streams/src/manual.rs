@@ -20,12 +20,3 @@ struct DurableActors;
 
 #[doc = include_str!("../../../docs/durable-calls.md")]
 struct DurableCalls;
-
-#[doc = include_str!("../../../docs/durable-deploys.md")]
-struct DurableDeploys;
-
-#[doc = include_str!("../../../docs/durable-replies.md")]
-struct DurableReplies;
-
-#[doc = include_str!("../../../docs/reference/durable-calls.md")]
-struct DurableCallsReference;

@@ -2,6 +2,9 @@
 //!
 //! The transaction that sends a letter also writes its mark. A first pass over the letters finds their targets and
 //! keys, so that the second one replaces no newer value in a compacted topic.
+//!
+//! The letters' keys and positions are kept in memory. If several letters name one record, it is sent to a topic once,
+//! also across runs. The request id of a command that is sent with `--answered` still gives the remembered failure.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -98,6 +98,13 @@ pub(super) fn retry_delay(error: &(dyn Error + 'static)) -> Option<Duration> {
 pub struct Attempt {
     /// 36 characters in the form of a UUID. All attempts of a call have the same key, also after a restore. No other
     /// call has it, unless a caller uses one request id for two commands.
+    ///
+    /// It is a hash of the actor's type and key, the identity of the command, the call's name, and the number of calls
+    /// with that name that the command has made before.
+    ///
+    /// A command's identity is its request id, if it has one. The result of a call, a timer, a `send` and an `emit` to
+    /// `commands()` derive theirs from their cause. Any other command, also one that has passed through another topic,
+    /// is identified by its partition, offset, time and content, so it gets new keys if you send it again.
     pub idempotency_key: String,
     /// One more than the attempts that have failed. An attempt that a restart interrupts is not counted.
     pub number: u32,
@@ -143,6 +150,19 @@ impl Policy {
 ///
 /// A handler requests it with [`Effects::call`](crate::Effects::call). [`Durable::service`] says which async code
 /// runs for it, or [`Durable::asks`] which actors it asks.
+///
+/// # Stops and crashes
+///
+/// Before a host stops or hands over a partition, running attempts get a third of `stop_timeout` to end. The next host
+/// repeats the others. A starting host first handles its waiting commands and due timers, for up to half of the call's
+/// deadline.
+///
+/// An attempt whose host dies does not count towards `attempts`, because the call may not be the cause. It is repeated
+/// immediately, and is logged from the second time in a row. From the third time, it waits 2 to 4 s, and twice as long
+/// each further time. That actor's other calls of the kind then wait for up to 30 s after a start.
+///
+/// With the default deadline, a call that always ends its process does so at most 17 times. Cancel it, or deploy a fix
+/// and retry it.
 #[must_use]
 pub struct Call<A: DurableActor, In, Out> {
     pub(crate) name: &'static str,
@@ -182,12 +202,18 @@ impl<A: DurableActor, In, Out> Call<A, In, Out> {
 
     /// Sets how many attempts a host makes at the same time, without the asks that wait for a later reply.
     /// Default: 64.
+    ///
+    /// The maximum is 10,000. A free slot goes to the actor with the fewest running attempts. After a timeout, an actor
+    /// gets at most a quarter of the slots, until one of its attempts ends in time. Arguments wait in the store, but
+    /// each pending call takes up to 200 bytes of memory in addition to `memory_bytes`.
     pub const fn concurrency(mut self, concurrency: usize) -> Self {
         self.policy.concurrency = concurrency;
         self
     }
 
     /// Sets how many attempts a host starts in a period of 1 ms to a day. They are evenly spaced. Default: no limit.
+    ///
+    /// A restart begins a new period.
     pub const fn rate_limit(mut self, attempts: u32, period: Duration) -> Self {
         self.policy.rate_limit = Some((attempts, period));
         self
@@ -299,6 +325,9 @@ impl<A: DurableActor> Durable<A> {
     ///
     /// The command has a request id, so it takes effect once. The call's deadline is at most half of the
     /// [`id_retention`](Self::id_retention) of `actors`.
+    ///
+    /// For a later reply, set the call's timeout and deadline to the time that the reply can take. On one host, the
+    /// waiting asks of one call take at most 64 MiB, or about 10,000 small ones. Further attempts fail and are retried.
     pub fn asks<B>(
         self,
         call: &Call<A, (B::Key, B::Command), B::Reply>,

@@ -251,6 +251,10 @@ impl<'a, A: DurableActor> Effects<'a, A> {
 
     /// Cancels this actor's pending calls of one kind. Each still has one result: its own if it has already ended,
     /// `OutcomeUnknown` if an attempt may have started, and otherwise `Rejected`.
+    ///
+    /// Even a call that still waits for a slot may have been attempted if the partition has restarted or moved since
+    /// the command was stored. The same holds if the command has a request id or an inherited identity, because a lost
+    /// cluster may have handled it before a restore.
     pub fn cancel_calls<In: 'static, Out: 'static>(&mut self, call: &Call<A, In, Out>) {
         self.add(|this| this.cancel(call, None));
     }
@@ -321,6 +325,9 @@ impl<'a, A: DurableActor> Effects<'a, A> {
 
     /// Makes this actor handle a command once, after a delay of at least a millisecond. It replaces the actor's timer
     /// with the same name, which has at most 256 bytes. Timers survive restarts.
+    ///
+    /// Also after downtime, a timer fires after the commands that were stored before it was due, and before the later
+    /// ones. Timers with the same due time fire in the order of their names.
     pub fn set_timer(&mut self, name: &str, delay: Duration, command: A::Command) {
         self.add(|this| {
             let command = wire::encode_command(&command).map_err(failed)?;
@@ -361,6 +368,12 @@ impl<'a, A: DurableActor> Effects<'a, A> {
     }
 
     /// Answers a request of this actor, and remembers the reply under its request id. Only the first reply counts.
+    ///
+    /// Another actor's handle fails the command. If the command fails, the caller continues to wait.
+    ///
+    /// An id without a reply is remembered for 366 days, or for `id_retention` if that is longer. After that, this
+    /// method does nothing. The reply goes to the last 100 asks with its id, as far as they fit into 4 MiB. An earlier
+    /// ask gets the reply when it is repeated.
     pub fn reply(&mut self, handle: &ReplyHandle, reply: A::Reply) {
         self.add(|this| {
             let outcome = Outcome::Ok(reply).encode()?;
