@@ -2,6 +2,12 @@
 //!
 //! An operator is a closure. A handle's method adds a node to the plan's graph, with a function that makes
 //! the closure once `build` has made the operators after it.
+//!
+//! Edges are downcast from `Any` once, in `build`; a record costs one virtual call for each operator and is not boxed.
+//! All tasks share the closures, because everything that changes is in the task's `TaskState`.
+//!
+//! Operators that hold state also receive events (`Flush`, `Release`, `Advance`), upstream operators first. A table's
+//! edge carries the old value only if a later operator has requested it.
 
 pub(crate) mod build;
 pub(crate) mod cogroup;

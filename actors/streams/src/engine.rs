@@ -1,6 +1,10 @@
 //! The engine of a task: records and time in, bundles out. It does no I/O.
 //!
 //! Applications do not need this module. The runtime and the test [`Driver`](crate::Driver) are built on it.
+//!
+//! Outputs and changed rows collect in the open bundle. The runtime commits a sealed bundle whole, so no user code runs
+//! inside a transaction. When time jumps, operators release results only until the bundle is full, and continue before
+//! the next input record.
 
 mod bundle;
 pub(crate) mod calls;

@@ -47,6 +47,20 @@ pub enum Error {
     Unavailable(String),
     /// A task's changelogs, inputs and offsets end at different commits, as after a failover with lag. The task waits
     /// for `odeon actor accept`.
+    ///
+    /// Crashes, compaction, retention, resets and a cut-over do not cause this. An acceptance applies to one finding,
+    /// so another failover stops the task again. If a changelog lacks committed changes, any key of the task may be
+    /// affected. The check has these limits:
+    ///
+    /// - If the group's offsets are missing, were set by an operator or were last committed by 0.1.3, only the actors'
+    ///   last command is checked.
+    /// - Actors resume after the last commit whose commands the topic has, so they can handle part of one commit's
+    ///   commands again. If compaction has removed the record of that commit, they resume at the committed offset.
+    /// - If a changelog's last committed change is a deletion, a gap at its offset is taken for compaction.
+    /// - A last command that 0.1.3 has handled is not found to be lost if a new one has its offset and an earlier
+    ///   timestamp.
+    /// - The changelogs' ends share 4,096 bytes of metadata with a task's times. With more than 35 stores in a task,
+    ///   some may not be checked.
     #[error("the task's state is torn: {0}")]
     Torn(String),
 }

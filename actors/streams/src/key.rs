@@ -163,6 +163,9 @@ impl<A: Key, B: Key> Key for (A, B) {
 /// The key of a windowed aggregate. Its records are in the partition of `key`.
 ///
 /// A tumbling or hopping window excludes its end; a sliding window and a session include it.
+///
+/// In a topic, a `Windowed` key is the key's bytes, then the end and the start as 8 bytes each. For readers in other
+/// languages, use `map` to move the bounds into the value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Windowed<K> {
     /// The key of the group.

@@ -6,12 +6,6 @@ struct GettingStarted;
 #[doc = include_str!("../../../docs/streams/operators.md")]
 struct Operators;
 
-#[doc = include_str!("../../../docs/streams/windows.md")]
-struct Windows;
-
-#[doc = include_str!("../../../docs/streams/joins.md")]
-struct Joins;
-
 #[doc = include_str!("../../../docs/streams/running.md")]
 struct Running;
 

@@ -1,4 +1,4 @@
-//! Runs a topology against Kafka. `docs/internals/streams-runtime.md` explains how the parts work together.
+//! Runs a topology against Kafka.
 //!
 //! ```text
 //! Instance           rest_for_one
@@ -11,6 +11,25 @@
 //! |- Watermarks      finds how far time may advance after a repartition, and whether input is idle
 //! `- Tasks           one_for_one with backoff: an actor for each task of the application, idle unless assigned
 //! ```
+//!
+//! Each task watches the assignment, so no actor starts or stops tasks. A restarted task has new channels, so it gets
+//! no message for its predecessor. If a topic gets more partitions, the whole tree is replaced.
+//!
+//! A task seals its results as a bundle, and can have two sealed ones. The committer writes them with their offsets in
+//! one transaction, and retries an aborted one with the same bundles. Each input counts once for these reasons:
+//!
+//! - **A former owner cannot commit.** Each transaction commits offsets with the group's generation. The committer
+//!   reads the generation and each task's *ownership* together, and drops bundles whose ownership has ended. An
+//!   ownership ends whenever another instance may have run the task.
+//! - **A new owner sees the last commit.** It first reads the committed offsets, which waits for an open transaction.
+//!   Only then does it read the changelogs' high watermarks, and it restores up to them.
+//! - **A restarted task sees its own last commit.** It waits for the committer to finish what is in flight. A restarted
+//!   process has the same transactional id, whose initialization ends the open transaction.
+//! - **State is never ahead of the changelog.** Only committed rows reach it, and a checkpoint writes rows and offsets
+//!   in one redb transaction.
+//!
+//! The group's leader also initializes the transactional id of an instance that has left. This is only for speed: the
+//! new owners then do not wait for the transaction's timeout.
 
 mod actor_partitions;
 mod application;

@@ -57,6 +57,9 @@ impl Plan {
     /// with it sees each row as it was at the time of the stream's record.
     ///
     /// An update that is more than `history` older than the table's newest is dropped as late.
+    ///
+    /// Give a deletion a later time than the row that it deletes. With the same time, it only removes that version, as
+    /// in Kafka Streams, and an older update that arrives late can bring the row back.
     pub fn versioned_table<K: Key, V: Stored>(
         &self,
         name: &str,
@@ -75,6 +78,9 @@ impl Plan {
     /// Decides what happens to a record that cannot be decoded or processed. Default: the task stops.
     ///
     /// If the record is skipped, only the operator that failed and those after it miss it.
+    ///
+    /// With a handler or a dead letter topic, an aggregation clones and measures its row at each update, so that a
+    /// skipped record leaves the row unchanged.
     pub fn on_error(&self, handler: impl Fn(&Failure) -> OnError + Send + Sync + 'static) {
         self.graph().handler = Some(Arc::new(handler));
     }
@@ -84,6 +90,10 @@ impl Plan {
     ///
     /// A dead letter has the bytes and the headers of the input record, and the headers `__streams.errors.`
     /// plus `exception`, `message`, `stacktrace`, `topic`, `partition` and `offset`.
+    ///
+    /// `exception` is `decode`, `timestamp`, `process`, `panic` or `timeout`, and `message` has up to 4 KiB. The topic,
+    /// partition and offset are absent if a timer caused the failure. After a repartition, the input is an internal
+    /// record.
     pub fn dead_letters(&self, topic: &str) {
         let mut graph = self.graph();
         graph.description.dead_letters = Some(graph.external_topic(topic));

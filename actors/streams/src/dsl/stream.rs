@@ -13,6 +13,14 @@ use crate::{BoxError, Data, DropReason, Key, Plan, Record, Stored, Topic};
 ///
 /// The handle is `Copy`. Each operator that is added to it receives every record, in the order in which the
 /// operators were added. Functions see the key as an `Option`, because Kafka allows a record to have none.
+///
+/// Headers pass from an input record to its results. A result that waited for its time, such as that of a closed
+/// window, does not keep its own record's headers. The input's `__key_schema_id` and `__value_schema_id` pass only to a
+/// result with the same key bytes or value bytes. After a repartition, `__value_schema_id` passes only to `Raw` values.
+///
+/// A value in a store or a repartition topic is rejected if its type cannot read it back, as with `Some(None)`,
+/// `Some(())`, or `skip_serializing_if` without `default`. A row that its table or aggregation cannot decode stops the
+/// task.
 #[must_use = "a stream does nothing until it is written to a topic or aggregated"]
 pub struct Stream<'p, K, V> {
     pub(crate) plan: &'p Plan,

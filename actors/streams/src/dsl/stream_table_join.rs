@@ -24,6 +24,10 @@ super::handle!(GlobalTable<'p, K, V>);
 impl Plan {
     /// Reads all partitions of a topic into the store `name` on every instance. A stream can be joined with it
     /// by any function of its records, without repartitioning. A null value deletes the row.
+    ///
+    /// A record of a global table that does not decode goes to the error handler on every instance. If the handler
+    /// skips it, the key keeps its previous row; the record is logged, but gets no dead letter. Otherwise a task that
+    /// looks the key up stops, and can be retried once the topic has a valid record for the key.
     pub fn global_table<K: Key, V: Data>(
         &self,
         name: &str,

@@ -18,6 +18,18 @@ const MAX_OVERLAP: i64 = 10_000;
 ///
 /// Each aggregation keeps its rows in the store that it names, and has its own time: the highest of the records
 /// that it has seen. That time closes the windows of all keys in the partition.
+///
+/// After a repartition, the time follows a watermark, which is the time of the slowest input partition:
+///
+/// - Records are processed and updates passed on immediately. Only closing waits, by about half a second plus a commit
+///   interval for each repartition. A record that is out of order still counts if it arrives before its window closes.
+/// - A partition that is empty or caught up holds nothing back. Records that are written to it more than 250 ms after
+///   newer records of another partition are out of order, and need a grace.
+/// - An upstream task that has failed or is restoring keeps the windows open until it continues.
+/// - The watermark has the times of the input records. If an operator before the repartition delays records or gives
+///   them earlier times, the grace must cover that.
+/// - `suppress`, `expire_after` and punctuations do not wait. Neither does a sub-topology with more than 58 stores and
+///   inputs.
 #[derive(Debug)]
 #[must_use = "a windowed stream does nothing until it is aggregated"]
 pub struct WindowedStream<'p, K, V, W> {

@@ -38,6 +38,8 @@ pub struct Hopping {
 /// One window for each set of a key's records that are at most a time difference apart. A record at `t` makes
 /// the window `[t - difference, t]`, and `[t + 1, t + 1 + difference]` once that holds a record. A window closes
 /// when time passes its end plus the grace.
+///
+/// A record updates about twice as many windows as its key has records within the difference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sliding {
     pub(crate) span: Span,
@@ -151,6 +153,9 @@ impl FixedWindows for Sliding {
 }
 
 /// How far apart in time the records of a stream-stream join may be (Kafka Streams: `JoinWindows`).
+///
+/// Two records match if their keys are equal and `left - before <= right <= left + after`. The result has the later of
+/// the two times. A record can be joined until its own stream's time has advanced by `before + after + grace`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JoinWindow {
     pub(crate) before: i64,

@@ -106,12 +106,21 @@ impl Config {
     /// Sets the directory for state files (`state.dir`). Applications and instances can share it. Default:
     /// `odeon-streams` in `$XDG_STATE_HOME` or `~/.local/state`. It is in the system's temporary directory if the
     /// application already has state there, or if the other cannot be used.
+    ///
+    /// A task's file is `APPLICATION/N/TASK.redb`, with the first `N` that no other process has locked. The whole file
+    /// is verified at a start. It is discarded if it is corrupt, does not match its changelog, or is behind by more
+    /// than `delete.retention.ms` and so may have missed deletions. Without the right to describe that setting, the
+    /// instance assumes one day.
     pub fn state_dir(self, directory: impl Into<PathBuf>) -> Self {
         Self { state_dir: Some(directory.into()), ..self }
     }
 
     /// Sets the memory for the caches, changes and buffers of all tasks together, in bytes. At least 1 MiB.
     /// Default: 256 MiB.
+    ///
+    /// Whatever the budget, a process needs about 30 MB, and each task about 200 KiB and one record batch of each
+    /// input. Queries that scan a large store can add a fifth of the budget, because the allocator keeps freed pages
+    /// for each thread that ran one. The checksums of an open file take 1 MiB for each GiB of it.
     pub fn memory_bytes(self, memory_bytes: usize) -> Self {
         Self { memory_bytes, ..self }
     }
@@ -123,6 +132,9 @@ impl Config {
     }
 
     /// Sets the time between commits (`commit.interval.ms`). A busy task commits sooner. Default: 100 ms.
+    ///
+    /// A slow function delays a commit or a stop by about one call, or by about half a second if it follows a table's
+    /// cache or a window.
     pub fn commit_interval(self, commit_interval: Duration) -> Self {
         Self { commit_interval, ..self }
     }
@@ -227,6 +239,9 @@ impl Config {
 
     /// Lets stream time follow the wall clock once all inputs of a task have been empty for this long, so that
     /// windows close without new records. Records that arrive afterwards may be late. Default: off.
+    ///
+    /// Input counts as empty only while the brokers confirm it, which an instance checks four times a second. After an
+    /// outage, or a check that takes more than a second, the idle period starts again.
     pub fn advance_when_idle(mut self, idle: Duration) -> Self {
         self.engine.advance_when_idle = Some(idle);
         self

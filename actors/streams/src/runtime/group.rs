@@ -1,4 +1,11 @@
 //! How the instances of an application divide its tasks. Everything here is pure.
+//!
+//! The group is a classic one with the protocol type `consumer` and the assignor `odeon-streams`. KIP-1071's streams
+//! groups would need Kafka 4.2, and have no warm-up tasks in 4.3. Each instance is a static member.
+//!
+//! A member reports its tasks, the lag of its state for each task, and its *shape*: the sub-topologies with their
+//! inputs and stores. The leader therefore needs no topology and sends no requests. Only members with the newest shape
+//! get tasks.
 
 mod assignor;
 mod protocol;

@@ -2,6 +2,9 @@
 //!
 //! The state always equals the changelogs up to its positions, so it never holds an uncommitted write. A checkpoint
 //! writes the changes and the positions in one transaction.
+//!
+//! A restore that does not fit in memory writes sorted runs to a scratch file, and merges up to 32 of them into the
+//! tree in one pass.
 
 mod backend;
 mod changes;

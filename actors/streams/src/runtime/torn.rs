@@ -2,6 +2,9 @@
 //! report creates it. Not a supported API.
 //!
 //! The key of a record is a task's id, and its value is a [`Report`] as JSON. `Admin::health` reads `is_accepted`.
+//!
+//! A task does not roll its stores back, because other tasks may already have the effects, and compaction may have
+//! removed the old rows.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -7,6 +7,13 @@
 //! Every task commits the time of each input partition with its offsets. What it wrote before that commit is below
 //! the end offsets that are read *afterwards*. So the order of the requests matters: upstream commits first, then the
 //! ends of the topics that they feed.
+//!
+//! The watermark is the lowest time of the input partitions that are short of their ends, and at most the time that the
+//! operator had seen 250 ms earlier.
+//!
+//! Watermarks are not records in the repartition topics. Those would cost a record for each pair of tasks in every
+//! commit, and idle tasks would have to keep writing them, because "idle" from before a restart says nothing about a
+//! backlog after it. The same steps confirm idle input for `advance_when_idle`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,10 @@
 //! The decoded rows of one store, so that a hot key costs no encoding until its bundle is sealed.
+//!
+//! A flush passes the changed rows on in the order of their times, so that windows see no needless disorder.
+//!
+//! Rust cannot measure a value's heap memory. An entry counts as its size in the map, plus twice its encoded length if
+//! its type owns memory. A value whose decoded form is much larger than that, such as a map of many small numbers, is
+//! underestimated.
 
 use std::any::Any;
 

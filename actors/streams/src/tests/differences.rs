@@ -1,4 +1,4 @@
-//! One test for each deliberate difference from Kafka Streams that `docs/streams/kafka-streams.md` lists for
+//! One test for each deliberate difference from Kafka Streams that `docs/streams/getting-started.md` lists for
 //! the operators.
 
 use super::*;
