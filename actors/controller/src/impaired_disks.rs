@@ -2,6 +2,12 @@
 //!
 //! Brokers report their [`probes`] in heartbeats, and the controller marks a directory in the metadata. A mark belongs
 //! to one registration of its broker. The controller and the leaders apply the same rules to it.
+//!
+//! - A broker that stops cleanly first waits up to 5 s for slow replicas to rejoin its ISRs.
+//! - New logs avoid an isolated directory. New partitions and the Balancer avoid a broker that has no other.
+//! - While a partition is being reassigned, a slow replica stays out of its ISR only if it is being removed.
+//! - A restart of the broker ends the isolation until it is detected again. None begins while a broker of 0.1.3 or
+//!   earlier runs.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

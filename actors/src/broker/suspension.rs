@@ -7,6 +7,9 @@
 //! - A broker with a session and working disks suspends nothing.
 //! - The loss of all controllers suspends nothing while the running brokers reach each other.
 //! - No acknowledged `acks=all` write depends on this module; leader epochs protect those.
+//!
+//! After `broker.session.timeout.ms` plus four election timeouts, the broker asks those that share a partition with it,
+//! and the next four by id. It repeats that every 0.5 to 10 s, depending on their number.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -2,6 +2,9 @@
 //!
 //! A take-over stores two manifests as *branches*: the replaced one, and then its own, from which a rebuild starts.
 //! A branch is named `SEQUENCE-END`. It and all its segments stay until the log start is after `END`.
+//!
+//! The take-over of an existing topic commits each manifest with a new token and the epoch -1. The controller then
+//! stores the token and raises the leader epochs. Only at epoch -1 may a leader drop the segments that are not its own.
 
 use odeon_model::Offset;
 

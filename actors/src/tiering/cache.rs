@@ -6,6 +6,9 @@
 //! - **Receives** only its own ticks, at which it evicts.
 //!
 //! An eighth of the memory is for indexes. The rest is for chunks, which reserve it before they are downloaded.
+//!
+//! A miss returns no records, so a slow store delays no other partition. Beyond the budget, each download can hold one
+//! `.meta` object and a block for a timestamp search. A batch or an index that exceeds its budget is cached alone.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,6 +3,9 @@
 //! The manifest with the highest number counts. A writer creates the next number conditionally. Old manifests are
 //! deleted, so a stale writer can create a number again. It therefore lists afterwards, and the commit counts only if
 //! its manifest is the highest and its predecessor still exists.
+//!
+//! A new leader *fences* by committing the newest manifest again with its own epoch. It writes nothing if it finds a
+//! higher epoch, another token, or a manifest that its log does not continue.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,17 @@
 //! Decides whether a new leader whose log may lack records continues at the tiered end.
 //!
 //! It never gives up a committed local record that the store lacks. The worker then reports the divergence.
+//!
+//! A new leader waits for the store in these cases:
+//!
+//! - It was elected uncleanly.
+//! - Its log is damaged, and it is the only in-sync replica.
+//! - Its log is empty, and either the partition is past its first leader epoch or another cluster owns the topic's
+//!   objects.
+//! - A transaction that began before its first local record is still open.
+//! - The cluster was recovered, and the partition has not been written since.
+//!
+//! Other leaders never wait, so one that was rolled back without knowing it can reuse offsets that the store has.
 
 use odeon_kernel::Blocking;
 use odeon_log::{Log, LogHead};

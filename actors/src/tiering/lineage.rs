@@ -2,6 +2,10 @@
 //!
 //! Backups and clones copy owners and leader epochs, so those prove nothing. The log's [anchors](odeon_log::Anchor)
 //! prove the segments up to one that it has seen before. All later segments are compared with the local records.
+//!
+//! A segment's random id stands for all records up to it, and each replica stores the last 250 ids as anchors. A log
+//! from 0.1.1 has none, so only its leader epochs vouch for the records that it has removed. Blocks whose checksums
+//! differ are compared batch by batch, because replicas of a formerly compacted topic differ.
 
 use std::ops::Range;
 

@@ -3,6 +3,15 @@
 //! A peer is a broker of a copy of this cluster, or an earlier incarnation of one of its own. Only a heartbeat that
 //! stops changing tells them apart. Nothing shows which of two clusters is the original, so both follow the same rules.
 //! No wall clock is used, because that of a cloned machine is often wrong.
+//!
+//! A heartbeat is written every 30 s, and its lease lasts two minutes. A shorter `remote.log.manager.task.interval.ms`
+//! shortens them, down to 1 s and 10 s. One read counts for at most a quarter of a lease, so that an outage of the
+//! store does not end it. No rule depends on which cluster starts first:
+//!
+//! - A process deletes from the topics that existed at its registration only after it has read the heartbeats for a
+//!   lease, because the original's first heartbeat may be still to come.
+//! - Before it raises a log start or deletes a topic, it lists the heartbeats again, and waits if one is new.
+//! - Once the heartbeat of a broker with its own node id has changed twice, that broker counts until this process ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

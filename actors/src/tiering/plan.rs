@@ -1,6 +1,9 @@
 //! Decides what to expire and what to upload. Pure.
 //!
 //! Total retention counts each offset at most once: the manifest's segments, then the local ones after the tiered end.
+//!
+//! Without a manifest, a local segment expires by time only if it was also appended that long ago. Replicas roll at
+//! different offsets, so an upload begins at the tiered end.
 
 use odeon_log::ClosedSegment;
 use odeon_model::Offset;

@@ -1,4 +1,7 @@
 //! Rebuilds a corrupt or missing manifest from the segments' objects.
+//!
+//! It takes the newest intact manifest, or a later branch, and appends the later segments that no branch lists. Offsets
+//! without objects become a gap, whose reads fail. So do those that compaction had removed from a segment's end.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,9 @@
 //! Checks that a store is fit for manifests, and that the brokers share it.
 //!
 //! Each broker creates the marker `clusters/CLUSTER_ID/NODE_ID`, and looks for those of the others.
+//!
+//! A broker uploads only if it sees the markers of more than half of the unfenced brokers. One misconfigured broker of
+//! three therefore stops only its own uploads, but one of two stops both.
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! The result describes a cluster whose brokers have all failed at once: assignments and settings stay, and the
 //! ordinary comparison of logs elects the leaders. Counters skip the values that the lost voters may have issued.
+//!
+//! Leader epochs skip 1,000,000, and producer ids at least 2^32.
 
 use odeon_kernel::Rng;
 use odeon_kernel::sim::{Bug, is_planted};

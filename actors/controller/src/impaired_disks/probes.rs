@@ -2,6 +2,10 @@
 //!
 //! A probe is the same small synced write on every disk, whether or not its replicas are in sync. A saturated disk
 //! delays probes too, so a disk counts as slow only beside a faster one that does as much work.
+//!
+//! A disk is isolated when seven of its last eight probes were slow, where a long probe counts up to four times. It
+//! returns after 30 s with a median below half of either threshold. A full disk returns after about 10 s without a
+//! failed append.
 
 use std::collections::VecDeque;
 use std::time::Duration;

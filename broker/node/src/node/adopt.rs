@@ -3,6 +3,9 @@
 //! The files are imported before the topic is created. A crash in between leaves logs without a topic, which are kept
 //! as strays. The controller starts each partition above the newest leader epoch of its log, and the node then leads it
 //! like any other partition.
+//!
+//! Imported batches keep their producer ids, which Kafka allocates from 0. Each Odeon cluster allocates its ids from a
+//! random multiple of 2^32 between 2^40 and 2^53, so a new producer is not taken for an imported one.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The configuration of an imported topic: what governed it in Kafka, and otherwise whatever deletes nothing.
+//!
+//! The first value wins among `--config`, the topic's own settings, the dynamic defaults of its broker and then of the
+//! cluster, `--kafka-config`, and this node's defaults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,9 @@
 //! Combines the probes of a log directory with its load, for the controller and for health.
 //!
 //! Health does not depend on the controller, which isolates only a minority of disks and may be slow itself.
+//!
+//! A directory is reported when, for 15 s, half of its probes exceed a limit that grows with its load, or it is slow
+//! beside any one directory of up to eight other brokers. The report ends when it has been well for 15 s.
 
 use std::sync::Arc;
 use std::time::Duration;
