@@ -1,6 +1,10 @@
 //! Streams applications on a simulated cluster: random faults from a seed, and directed scenarios.
 //!
 //! `ODEON_KEEP_ENV=1 ODEON_STREAMS_SEEDS=FIRST..END` runs other seeds than the default one.
+//!
+//! Instances are killed, lose power or their disk, freeze, and continue without their group, while brokers fail. Each
+//! input must count once. Two known bugs must be found: a commit without the group's generation, and reading aborted
+//! records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -22,6 +22,9 @@
 //! Everything decided during one append becomes the next append. A reply waits until its own and all earlier records
 //! are committed; only classic heartbeats do not wait. If an append fails or its outcome is unknown, the actor exits
 //! and is restarted from the log. Pending requests then fail, but members keep their sessions.
+//!
+//! Committed offsets belong to a topic id. A topic that is deleted and created again does not inherit them. The offsets
+//! of a group other than a share group expire `offsets.retention.minutes` after its last member has left.
 
 /// Returns the text of the condition as an error unless it holds.
 macro_rules! invariant {

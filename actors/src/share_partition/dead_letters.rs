@@ -2,6 +2,9 @@
 //!
 //! A letter counts as written only when all in-sync replicas have it. The caller retries after any error, so a letter
 //! may be duplicated, but is never dropped.
+//!
+//! The letters of partition *p* go to partition *p* modulo the topic's partition count, and pass its validation except
+//! for schema ids. After a failover, writing resumes with the group's next fetch from the partition.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

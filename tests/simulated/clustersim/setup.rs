@@ -1,4 +1,7 @@
 //! What a seed selects before its cluster starts: the nodes, the topics, the load, the actions and the faults.
+//!
+//! The journal has 32 KiB, so that its files fill and are reused. A quarter of the seeds have none, because the journal
+//! makes syncs of segments rare.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! `cargo xtask power-loss`: power losses on real file systems. The check is `tests/volume/power.py`.
+//!
+//! Each node has a volume that drops some or all unflushed blocks. The load is saturating and light in turn, and most
+//! cuts closely follow a switch of the write path. A control with `page-cache` durability must lose records, and with
+//! four seeds or more, the write path must switch in at least one.
 
 use std::num::NonZeroU32;
 use std::process::Command;

@@ -6,6 +6,9 @@
 //! | `classic` | members that use the classic protocol during a migration |
 //!
 //! Source: Kafka's `ConsumerGroup` and the consumer half of `GroupMetadataManager`.
+//!
+//! Classic members take the same steps by rejoining, so a running group can change its protocol one member at a time,
+//! in both directions.
 
 pub(crate) mod assignor;
 mod classic;

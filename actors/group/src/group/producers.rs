@@ -2,6 +2,8 @@
 //!
 //! The coordinator is the only writer of its log, so it derives the same producer epochs and coordinator epochs from
 //! the records as the log does. It therefore writes nothing that the log would reject.
+//!
+//! If several commits to one partition are pending, the one written last wins, whichever transaction ends first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

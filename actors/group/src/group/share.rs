@@ -13,6 +13,10 @@
 //! | `record`, `import` | the formats of `__consumer_offsets`, and of Kafka's `__share_group_state` |
 //!
 //! Kafka: `ShareGroup`, `GroupMetadataManager`, `ShareCoordinatorShard`.
+//!
+//! There is no share coordinator and no `__share_group_state`, so creating, resetting and deleting state need no
+//! protocol between coordinators. In return, one node writes all of a group's acknowledgements. A share group cannot be
+//! converted to another kind of group.
 
 mod assignor;
 mod delivery;

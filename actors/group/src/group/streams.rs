@@ -13,6 +13,9 @@
 //! | `record` | the records in `__consumer_offsets` |
 //!
 //! Kafka: `StreamsGroup`, `GroupMetadataManager`.
+//!
+//! The coordinator only reports which internal topics are missing. The heartbeat's handler creates them, because it has
+//! the client's identity. A request to shut the application down is not stored; a member repeats it until it leaves.
 
 mod assignor;
 mod heartbeat;

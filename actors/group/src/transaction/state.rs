@@ -8,6 +8,9 @@
 //! A paused or partitioned coordinator does not know that it was replaced, and its producers continue with its
 //! successor. A decision that writes a record is safe, because that append fails. One that writes nothing could fence a
 //! healthy producer, or take a new commit for a retry of the last one.
+//!
+//! Such a decision therefore appends a tombstone for the empty id. Only successful verifications, descriptions and
+//! lists come from memory alone.
 
 mod transaction_metadata;
 

@@ -2,6 +2,10 @@
 //!
 //! An offset is skipped only if a [`Scan`] shows that it holds nothing to deliver. A scan may be stale: the state alone
 //! decides which of its records are available.
+//!
+//! Records that were first acquired together form an in-flight batch, as in Kafka. In `batch_optimized` mode, a fetch
+//! continues to the end of such a batch. After half the delivery limit, each delivery has half as many of its records,
+//! and the last has one. These deliveries never share a response with other records, even of other partitions.
 
 use std::ops::Range;
 

@@ -1,4 +1,9 @@
 //! Collects the committed batches of both clusters during the run, and checks the copies against the source.
+//!
+//! - Until its promotion, a mirrored topic commits only the source's batches, byte for byte, and a failover's abort
+//!   markers. After it, a mirrored topic gets only the waiting producer's records, once and in order.
+//! - A mirrored topic keeps every batch that it has committed. After `promote`, it has all of the source's.
+//! - No record is committed before its schema, and no position before its records and their transaction's marker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,6 +5,11 @@
 //! | `load` | the applications, and their acknowledged records |
 //! | `command` | running and killing the command |
 //! | `checks` | what both clusters must have |
+//!
+//! - A dry run, or a command that lacks one `--accept`, changes nothing.
+//! - Once the primary is fenced, no kill leaves a topic writable in both clusters.
+//! - Each acknowledged record is at its offset or among the saved ones, unless compaction has replaced it.
+//! - Both clusters keep their retention and replicas, the group skips no record, and the standby follows again.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! After each round, an operator follows the remedies of `status` until it has no problem and no lag. The copies must
 //! then have every committed record that the source retains.
+//!
+//! The exceptions are expired tombstones, and replaced records of a compacted source with several replicas.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -10,6 +10,9 @@
 //!
 //! Every value is unique and names the cluster that it was sent to. All values have one length, so two histories agree
 //! in their offsets and sizes, and often in their leader epochs. A run reports its first panic.
+//!
+//! The suite has one partition and no transactions. No write is in flight during a backup, and a manifest is damaged
+//! only while one cluster runs.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -2,6 +2,12 @@
 //!
 //! Only the leader that loaded a state last can write it. A new or reset state has no leader epoch, so it rejects
 //! every earlier writer, even if its state epoch restarted after a deletion.
+//!
+//! A write also needs a higher sequence number, so a delayed one cannot undo a later one. The state of a partition that
+//! is added to a subscribed topic starts at offset 0.
+//!
+//! If a coordinator is loading when a topic is deleted, it hides that topic's state, and deletes it at the group's next
+//! heartbeat or the next topic deletion.
 
 use std::collections::BTreeSet;
 

@@ -10,6 +10,8 @@
 //!    the dead broker stays in the list of brokers for a few seconds, although it leads nothing.
 //!
 //! Other clients retry after a short backoff, and get the same responses as from Kafka.
+//!
+//! A response is held for at most a second after the link was lost, and later requests on its connection wait with it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

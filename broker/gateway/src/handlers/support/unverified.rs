@@ -1,5 +1,10 @@
 //! Batches that may begin a transaction in their partition. They are appended after the coordinator has verified the
 //! transaction (KIP-890).
+//!
+//! In version 2, the coordinator adds the partition, and in version 1 it only verifies it. The connection's next
+//! Produce request waits too, so that batches stay in order. The handler first takes a verification guard, which
+//! becomes invalid if the transaction ends meanwhile. So a late batch cannot open a transaction that never gets a
+//! marker.
 
 use odeon_actors::partition::{Acks, AppendError, Appended, Guard, Origin, Route};
 use odeon_actors::producer_ids::Producer;

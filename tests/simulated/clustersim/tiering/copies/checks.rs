@@ -1,4 +1,12 @@
 //! What a cluster must serve, upload and report.
+//!
+//! - A fetch may fail, but it returns only records that the cluster has acknowledged or inherited.
+//! - A cluster with another history in its store reports `needs_take_over`, and still serves all its records that have
+//!   not expired.
+//! - After a round, and a take-over if the cluster asks for one, uploads resume and the store has only that cluster's
+//!   history.
+//! - A recovered cluster changes no object before its take-over, and no object of a partition is overwritten.
+//! - While nothing can be uploaded, the disks stay within `retention.bytes` and three segments.
 
 use std::sync::Mutex;
 use std::time::Duration;
