@@ -25,7 +25,7 @@
 //!
 //! A release whose acknowledgement batch has Odeon's empty tagged field 20340 does not count as a delivery. Other
 //! brokers ignore the field. Except at a stop, the Rust client's pool therefore gives a record back only in its first
-//! delivery or below half the delivery limit.
+//! delivery or below half the delivery limit. Otherwise it renews the lock and retries the job itself.
 
 mod actor;
 mod attempts;

@@ -24,6 +24,9 @@
 //! The *owner* is a token in the topic's settings. It changes when tiering is enabled and when the topic is restored.
 //! It is also the *writer token*, unless the metadata maps it to another: to none after `cluster recover`, and to a new
 //! one after the take-over of an existing topic.
+//!
+//! Deleting a topic, or disabling its tiering, records its id and token in the metadata. A topic's absence from the
+//! metadata never causes a deletion, or an empty cluster would erase its backup.
 
 mod archiver;
 mod branches;

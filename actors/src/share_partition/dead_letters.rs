@@ -5,6 +5,9 @@
 //!
 //! The letters of partition *p* go to partition *p* modulo the topic's partition count, and pass its validation except
 //! for schema ids. After a failover, writing resumes with the group's next fetch from the partition.
+//!
+//! A letter that exceeds `max.message.bytes` loses its key and value, and then its original headers. So does one whose
+//! record is no longer in the log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

@@ -175,9 +175,9 @@ pub trait DurableActor: Stored + Default {
 ///   precedes a later reply. With the header `odeon-retriable`, the request id is not used up.
 /// - `NAME-dead-letters` keeps failed commands indefinitely, with the error in the header `__streams.errors.message`.
 ///
-/// If the command topic gets more partitions, hosts forward their commands, for which they need `Alter` on their
-/// changelogs. They also forward a command that was not placed by murmur2. A timer or another sender's command can
-/// overtake a forwarded one.
+/// If the command topic gets more partitions, the state stays in the original ones. Within 30 s, hosts start to forward
+/// the commands of the new partitions, for which they need `Alter` on their changelogs. They also forward a command
+/// that was not placed by murmur2. A timer or another sender's command can overtake a forwarded one.
 ///
 /// # Failures
 ///

@@ -1,7 +1,7 @@
 //! How operators lay their state out in stores of bytes.
 //!
 //! A changelog record is exactly a row, so restoring needs no knowledge of operators. Times are 8 bytes, big-endian.
-//! `sized` is a key after its length in 4 bytes.
+//! `sized` is a key after its length in 4 bytes. Typed values are MessagePack.
 //!
 //! | Store | Key | Value |
 //! |---|---|---|

@@ -5,19 +5,7 @@
 //! - A member that opens its session again keeps its locks. The old connection no longer affects the session.
 //! - Only the principal that opened a session can use or replace it.
 //!
-//! # Limits
-//!
-//! | What | Limit | Beyond it |
-//! |---|---|---|
-//! | Sessions on a broker | `group.share.max.share.sessions` | `SHARE_SESSION_LIMIT_REACHED` |
-//! | Partitions in a session or request | 10,000 | the same |
-//! | Partitions in all sessions of a broker | 500,000 | the same |
-//! | SharePartition actors on a broker | 100,000 | `NOT_LEADER_OR_FOLLOWER`, and a log message |
-//! | Group id; member id | 1,024 bytes; 36 bytes | `INVALID_REQUEST` |
-//! | Unfinished deliveries in a partition | `share.partition.max.record.locks` | Fetches get only redeliveries. |
-//! | The same, when `batch_optimized` completes a batch | 10,000 | The batch is delivered in parts. |
-//! | A fetch waiting for the coordinator | 5 s | `REPLICA_NOT_AVAILABLE` |
-//! | Waiting for an acknowledgement to be stored | 15 s | `REQUEST_TIMED_OUT`; it may still be stored. |
+//! `docs/limits.md` lists the limits of sessions.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};

@@ -12,6 +12,9 @@
 //! At the end of its log, a deposed leader looks idle. The consumer therefore also verifies idle leaders periodically.
 //!
 //! A replica that does not respond delays the reset of a position by up to `api_timeout`.
+//!
+//! The client ignores metadata with a lower leader epoch than it has seen. A new topic id or cluster id resets that
+//! epoch, and so do five minutes of only older metadata.
 
 use std::time::Duration;
 

@@ -106,8 +106,8 @@ impl Router {
 /// - An actor can have 128 requests without a reply, and a node 1,024 in each direction. Further requests wait.
 /// - On the actor's node, 1,024 requests can wait for one actor, and 2,048 for all. Further ones are sent again with
 ///   backoff, and lose their turn.
-/// - A request waits for its timeout, less the expected time of a reply, but for at least half of the timeout. It then
-///   fails as `Unavailable`.
+/// - A request waits for its turn until only the expected time of a reply is left of its timeout, but for at least
+///   half of the timeout. It then fails as `Unavailable`.
 pub struct NamedRef<Q, R> {
     route: Route,
     types: PhantomData<fn(Q) -> R>,
