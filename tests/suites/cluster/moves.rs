@@ -268,3 +268,39 @@ fn a_replica_that_starts_in_the_middle_of_a_batch_joins_the_isr() {
         cluster.shutdown().await;
     });
 }
+
+#[test]
+fn a_new_replica_takes_no_more_than_its_disk_syncs_and_other_topics_do_not_wait_for_it() {
+    for durability in ["fsync", "page-cache"] {
+        let builder = ClusterBuilder::new(2).set("odeon.log.acks.durability", durability);
+        simulate(builder, |cluster| async move {
+            let orders = cluster.create_topic("orders", 1, 1).await;
+            let live = cluster.create_topic("live", 2, 2).await;
+            let (from, value) = (orders.leader(0).await, "x".repeat(200_000));
+            for _ in 0..15 {
+                orders.produce(0, &value).await;
+            }
+            live.produce(0, &value).await;
+            let (to, mut client) = (3 - from, cluster.client("admin"));
+            let dir = cluster.log(to, "live", 0).unwrap().directory();
+            let busy = dir.slots(odeon_log::Lane::CatchUp).acquire(u64::MAX).await;
+            assert_eq!(
+                reassign(&mut client, 1, "orders", Some(&[from, to])).await,
+                ErrorCode::None
+            );
+            cluster.clock().sleep(Duration::from_secs(3)).await;
+            for partition in 0..2 {
+                let offset = live.produce(partition, &value).await;
+                assert_eq!(
+                    cluster.log(to, "live", partition).unwrap().view().log_end(),
+                    offset + 1
+                );
+            }
+            let copy = cluster.log(to, "orders", 0).unwrap();
+            assert!((1..=10).contains(&copy.view().log_end()), "{}", copy.view().log_end());
+            drop(busy);
+            until_on(&cluster, "orders", &[from, to]).await;
+            assert_eq!(copy.view().log_end(), 15);
+        });
+    }
+}

@@ -26,6 +26,8 @@ use crate::file_io::write_path::WritePath;
 const CONCURRENT_SYNCS: u64 = 4;
 /// The same limit on a saturated disk. Concurrent syncs share the file system's commit and the device's flush.
 const CONCURRENT_DIRECT_SYNCS: u64 = 64;
+/// The same limit for followers that catch up. Each syncs about 1 MiB, for which a write may have to wait.
+const CONCURRENT_CATCH_UP_SYNCS: u64 = 3;
 /// A `ulimit` counts the 2 MiB stack of each sync's thread. With this much for each, they take 3% of it.
 const MEMORY_PER_SYNC: u64 = 64 << 20;
 /// The maximum number of threads that a stalled disk can block in writes.
@@ -60,6 +62,8 @@ pub enum Lane {
     Prompt,
     /// Syncs that only keep the page cache from filling; one at a time, so that the disk's queue is short.
     Behind,
+    /// Syncs of followers that catch up; a few at a time, for the same reason.
+    CatchUp,
     /// Log maintenance: retention and the removal of segments; one log at a time, for the same reason.
     Upkeep,
     /// Appends, while they are likely to stall; a few at a time.
@@ -97,6 +101,7 @@ pub struct DirState {
     logs: AtomicIsize,
     prompt: ByteBudget,
     behind: ByteBudget,
+    catch_up: ByteBudget,
     maintenance: ByteBudget,
     write: ByteBudget,
     log_start: ByteBudget,
@@ -147,6 +152,7 @@ impl DirState {
             logs: AtomicIsize::new(0),
             prompt: ByteBudget::new(direct_syncs(reserved_memory_limit())),
             behind: ByteBudget::new(1),
+            catch_up: ByteBudget::new(CONCURRENT_CATCH_UP_SYNCS),
             maintenance: ByteBudget::new(1),
             write: ByteBudget::new(CONCURRENT_WRITES),
             log_start: ByteBudget::new(1),
@@ -180,6 +186,7 @@ impl DirState {
         match lane {
             Lane::Prompt => &self.prompt,
             Lane::Behind => &self.behind,
+            Lane::CatchUp => &self.catch_up,
             Lane::Upkeep => &self.maintenance,
             Lane::Write => &self.write,
             Lane::LogStart => &self.log_start,
@@ -237,7 +244,7 @@ impl DirState {
     /// Returns whether no sync or log maintenance is running.
     pub(crate) fn is_quiet(&self) -> bool {
         let is_free = |lane: &ByteBudget| lane.available_bytes() == lane.capacity_bytes();
-        is_free(&self.prompt) && is_free(&self.behind) && is_free(&self.maintenance)
+        [&self.prompt, &self.behind, &self.catch_up, &self.maintenance].into_iter().all(is_free)
     }
 
     /// Notified when a closed segment is on disk or a journal file is retired: a checkpoint then shortens the next

@@ -15,7 +15,7 @@
 //! - A partition is not sent again until its follower has reported its position.
 //! - A view wakes the sessions that follow it, so that an idle partition costs nothing.
 
-mod catch_up;
+pub(crate) mod catch_up;
 pub mod fetcher;
 pub mod server;
 mod session;

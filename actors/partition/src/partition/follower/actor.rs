@@ -28,6 +28,7 @@ use crate::partition::batching::Batcher;
 use crate::partition::leader::is_local_producer;
 use crate::partition::newest::Settings;
 use crate::partition::replication::Key;
+use crate::partition::replication::catch_up::Rounds;
 use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::{Outcome, Part, Position, TieredEnd};
 use crate::partition::summaries::Summaries;
@@ -133,6 +134,8 @@ pub(super) struct Following {
     is_report_deferred: bool,
     /// The leader has asked for a sync up to this offset.
     sync_to: Offset,
+    /// The leader's high watermark, which an in-sync replica has always reached.
+    high_watermark: Offset,
     /// The owner and the tiered end that the leader last reported.
     tiered: Option<TieredEnd>,
     /// Whether the log start offset is being saved.
@@ -141,6 +144,9 @@ pub(super) struct Following {
     write_behind: WriteBehind,
     /// The sequence number of the last response.
     heard: u32,
+    rounds: Rounds,
+    /// Whether a backlog waits for its sync. The last response is not acknowledged, so the leader sends no more.
+    is_paused: bool,
     /// Whether the last response had an invalid batch.
     refuses: bool,
     stall: Stall,
@@ -181,12 +187,15 @@ impl Actor for PartitionFollower {
             is_syncing: false,
             is_report_deferred: false,
             sync_to: 0,
+            high_watermark: 0,
             tiered: None,
             is_saving_start: false,
             maintenance_running: false,
             write_behind: WriteBehind::new(now),
             // Far from the numbers of earlier incarnations, so that the leader's node resends a part that they lost.
             heard: (lease.incarnation as u32).wrapping_mul(0x9e37_79b9),
+            rounds: Rounds::default(),
+            is_paused: false,
             refuses: false,
         };
         let known = following.arguments.log.view().high_watermark();
@@ -278,7 +287,7 @@ impl Following {
             flushed: view.durable_end().min(log_end),
             last_epoch,
             has_bytes: self.state.has_bytes(),
-            heard: self.heard,
+            heard: self.heard.wrapping_sub(self.is_paused.into()),
             refuses: self.refuses,
         }
     }
@@ -323,7 +332,7 @@ impl Following {
         }
         self.refuses = false;
         self.is_report_deferred = false;
-        self.heard = part.number;
+        (self.heard, self.is_paused) = (part.number, false);
         if let Some(from) = self.arguments.log.damage() {
             return self.repair(myself, from).await;
         }
@@ -414,6 +423,7 @@ impl Following {
         self.stall.clear();
         self.follow_leader(myself, part)?;
         self.sync(myself)?;
+        self.is_paused = self.is_syncing && self.has_backlog()?;
         self.is_report_deferred = reporting == Reporting::AfterSync
             && self.is_syncing
             && self.arguments.config.durability == Durability::Fsync;
@@ -429,7 +439,7 @@ impl Following {
         myself: &ActorRef<FollowerMsg>,
         part: &Part,
     ) -> Result<(), LogError> {
-        self.sync_to = part.sync_to;
+        (self.sync_to, self.high_watermark) = (part.sync_to, part.high_watermark);
         let view = self.arguments.log.view();
         let high_watermark = part.high_watermark.min(view.log_end());
         view.set_high_watermark(high_watermark);
@@ -479,11 +489,28 @@ impl Following {
         Ok(())
     }
 
+    fn has_backlog(&self) -> Result<bool, LogError> {
+        Ok(self.rounds.yields(self.writer.backlog()?.size_bytes))
+    }
+
+    /// Lets the leader continue once a sync has taken the backlog.
+    fn resume(&mut self) -> Result<(), LogError> {
+        if self.is_paused && !(self.is_syncing && self.has_backlog()?) {
+            self.is_paused = false;
+            self.report_position();
+        }
+        Ok(())
+    }
+
     /// Starts a sync if the topic's durability or the leader requires one, or enough unsynced data has accumulated.
     fn sync(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
         let view = self.arguments.log.view();
+        self.rounds.note(view.flushed()..self.high_watermark);
         if (view.durable_end() + 1..=view.log_end()).contains(&self.sync_to) {
             return self.start_sync(myself, Lane::Prompt);
+        }
+        if self.has_backlog()? {
+            return self.start_sync(myself, Lane::CatchUp);
         }
         let is_durable = self.arguments.config.durability == Durability::Fsync;
         let now = self.arguments.clock.monotonic();
@@ -523,7 +550,7 @@ impl Following {
             // The report of an append may have waited for this sync.
             self.report_position();
         }
-        Ok(())
+        self.resume()
     }
 
     fn synced(&mut self, myself: &ActorRef<FollowerMsg>, done: SyncDone) -> Result<(), LogError> {
@@ -531,7 +558,8 @@ impl Following {
         self.is_report_deferred = false;
         self.writer.complete_sync(done)?;
         self.report_position();
-        self.sync(myself)
+        self.sync(myself)?;
+        self.resume()
     }
 
     fn maintain(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {

@@ -350,10 +350,8 @@ impl ReplicaServer {
         let Some(entry) = entries.get_mut(&key) else {
             return;
         };
-        let (priority, bytes) = match entry.catch_up.begin_load(missing) {
-            LoadPriority::Urgent if !is_throttled => (LoadPriority::Urgent, URGENT_LOAD_BYTES),
-            _ => (LoadPriority::Background, LOAD_BYTES),
-        };
+        let priority = entry.catch_up.begin_load(missing, is_throttled);
+        let bytes = if priority == LoadPriority::Urgent { URGENT_LOAD_BYTES } else { LOAD_BYTES };
         let (session, blocking) = (session.clone(), self.inner.blocking);
         entry.load = Some(TaskGuard::spawn(async move {
             range.at_least(bytes).load(blocking, priority).await;
