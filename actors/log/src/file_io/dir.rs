@@ -37,6 +37,9 @@ const CONCURRENT_READS_AHEAD: u64 = 4;
 /// A quicker read says nothing about the disk. Some file systems report cached bytes as missing.
 const CACHED_READ: Duration = Duration::from_micros(200);
 
+/// Direct syncs of this many bytes prompt a checkpoint. A start after a crash rewrites what followed the last one.
+const CHECKPOINT_BYTES: u64 = 128 << 20;
+
 /// How long after a cluster's recovery its records and group offsets do not expire, in milliseconds.
 pub const RECOVERY_GRACE_MS: i64 = 24 * 60 * 60 * 1000;
 
@@ -95,6 +98,7 @@ pub struct DirState {
     pub(crate) appended_bytes: AtomicU64,
     pub(crate) compaction_bytes: AtomicU64,
     cold_read_bytes: AtomicU64,
+    synced_bytes: AtomicU64,
     /// When the cluster was last recovered, in milliseconds since 1970; `i64::MIN` if never.
     pub(crate) recovered_ms: AtomicI64,
     disk: SharedDisk,
@@ -147,6 +151,7 @@ impl DirState {
             appended_bytes: AtomicU64::new(0),
             compaction_bytes: AtomicU64::new(0),
             cold_read_bytes: AtomicU64::new(0),
+            synced_bytes: AtomicU64::new(0),
             recovered_ms: AtomicI64::new(i64::MIN),
             disk,
             logs: AtomicIsize::new(0),
@@ -247,8 +252,16 @@ impl DirState {
         [&self.prompt, &self.behind, &self.catch_up, &self.maintenance].into_iter().all(is_free)
     }
 
-    /// Notified when a closed segment is on disk or a journal file is retired: a checkpoint then shortens the next
-    /// recovery.
+    /// Records that a log's recovery point has advanced by `bytes`, and whether it has passed a closed segment.
+    pub(crate) fn note_recovery_point(&self, bytes: u64, has_sealed: bool) {
+        let before = self.synced_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if has_sealed || before % CHECKPOINT_BYTES + bytes >= CHECKPOINT_BYTES {
+            self.sealed.notify();
+        }
+    }
+
+    /// Notified when a checkpoint would shorten the next recovery: a closed segment or many bytes were synced, or a
+    /// journal file was retired.
     pub fn sealed(&self) -> &Signal {
         &self.sealed
     }

@@ -234,9 +234,8 @@ impl LogWriter {
         reached.fetch_max(done.target, Ordering::AcqRel);
         view.flushed.fetch_max(done.target, Ordering::AcqRel);
         self.shared.assert_order(&core);
-        if !work.sealed.is_empty() {
-            // This prompts a checkpoint, after which recovery need not scan the closed segments.
-            self.shared.dir().sealed().notify();
+        if matches!(medium, Medium::Segments) {
+            self.shared.dir().note_recovery_point(work.size_bytes, !work.sealed.is_empty());
         }
         Ok(view.durable_end())
     }

@@ -329,3 +329,20 @@ fn a_log_of_the_page_cache_reserves_blocks_only_while_the_disk_is_quiet() {
     drop(sync);
     assert!(reserves());
 }
+
+#[test]
+fn every_128_mib_of_direct_syncs_prompt_a_checkpoint() {
+    let dir = tempfile::tempdir().unwrap();
+    let manager = manager(dir.path());
+    let log = manager.create(&partition(), TOPIC_ID, LogConfig::default()).unwrap();
+    let (mut writer, mut waiter) = (log.take_lease(lease(0)).unwrap(), odeon_kernel::Waiter::new());
+    waiter.register(log.directory().sealed());
+    log.directory().note_recovery_point((128 << 20) - 15_000, false);
+    let prompts = [(); 3].map(|()| {
+        append(&mut writer, batch_at(&[1_000], 10_000));
+        sync(&mut writer);
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        std::pin::pin!(waiter.wait()).poll(&mut context).is_ready()
+    });
+    assert_eq!(prompts, [false, true, false]);
+}
