@@ -8,10 +8,10 @@ use odeon_records::{BatchHeader, HEADER_BYTES, check_crc};
 
 use crate::error::{At, LogError, Result};
 
-/// The size of the first read for headers only. With small batches, it covers an index interval.
+/// The size of a read for headers only. With small batches, it covers an index interval.
 const WALK_BYTES: usize = 4096;
-/// A long walk reads up to this much at a time, because the kernel does not read ahead in segments.
-const WALK_BYTES_MAX: usize = 256 << 10;
+/// A long walk prefetches up to this much at a time, because the kernel does not read ahead in segments.
+const PREFETCH_BYTES_MAX: u64 = 256 << 10;
 /// The size of a read for whole batches.
 const SCAN_BYTES: usize = 1 << 20;
 
@@ -24,12 +24,23 @@ pub(crate) struct HeaderWalk<'a> {
     end: u64,
     buffer: Vec<u8>,
     buffer_at: u64,
+    start: u64,
+    prefetched_to: u64,
 }
 
 impl<'a> HeaderWalk<'a> {
     /// Starts at the batch at `position`; `end` is the end of the last whole batch.
     pub(crate) fn new(file: &'a dyn DiskFile, path: PathBuf, position: u64, end: u64) -> Self {
-        Self { file, path, position, end, buffer: Vec::new(), buffer_at: 0 }
+        Self {
+            file,
+            path,
+            position,
+            end,
+            buffer: Vec::new(),
+            buffer_at: position,
+            start: position,
+            prefetched_to: 0,
+        }
     }
 
     /// The next batch's position and header; `None` at the end.
@@ -56,9 +67,14 @@ impl<'a> HeaderWalk<'a> {
             Some(at) => at,
             None => {
                 let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-                let is_dense = at.is_some_and(|at| at < self.buffer.len() + WALK_BYTES_MAX / 2);
-                let bytes = if is_dense { 2 * self.buffer.len() } else { 0 };
-                self.buffer.resize(bytes.clamp(WALK_BYTES, WALK_BYTES_MAX).min(left), 0);
+                let is_dense = self.position - self.buffer_at < PREFETCH_BYTES_MAX / 2;
+                if is_dense && self.position + WALK_BYTES as u64 > self.prefetched_to {
+                    // A short walk, as from an index entry, prefetches little or nothing.
+                    let bytes = (self.buffer_at - self.start).min(PREFETCH_BYTES_MAX);
+                    self.file.prefetch(self.position, bytes);
+                    self.prefetched_to = self.position + bytes;
+                }
+                self.buffer.resize(WALK_BYTES.min(left), 0);
                 let read = self.file.read_at(&mut self.buffer, self.position);
                 let read = read.at("reading", &self.path)?;
                 self.buffer.truncate(read);
@@ -116,10 +132,10 @@ pub(crate) fn scan(
                 wanted = wanted.max(needed);
                 let left = usize::try_from(len - found.valid_bytes).unwrap_or(usize::MAX);
                 buffer.resize(wanted.min(left), 0);
-                file.prefetch(found.valid_bytes, 2 * buffer.len() as u64);
                 let read = file.read_at(&mut buffer, found.valid_bytes).at("reading", path)?;
                 buffer.truncate(read);
                 buffer_at = found.valid_bytes;
+                file.prefetch(buffer_at + read as u64, read as u64);
                 if read < needed {
                     found.fault = Some("the file is shorter than expected".to_owned());
                     break;
