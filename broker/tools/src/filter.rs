@@ -81,7 +81,8 @@ impl Filter {
     /// search only its bytes. It is called at most once for each part.
     ///
     /// # Errors
-    /// If the record does not match as far as it can be read, and `decode` has failed.
+    /// If the record does not match as far as it can be read, and `decode` has failed or a field is sought in a value
+    /// that is not JSON.
     pub fn matches(
         &mut self,
         record: Fields<'_>,
@@ -109,7 +110,7 @@ impl Filter {
             })
             && self.fields.iter_mut().all(|field| match decoded.json(Part::Value) {
                 Some(json) => field.is_in(json.as_bytes()),
-                None => record.value.is_some_and(|value| field.is_in(value)),
+                None => decoded.stored_json().is_some_and(|json| field.is_in(json)),
             })
             && self.text.as_mut().is_none_or(|text| {
                 let headers =
@@ -156,6 +157,19 @@ struct Decoded<'a> {
 }
 
 impl Decoded<'_> {
+    /// The stored value, if it starts as JSON with fields does.
+    fn stored_json(&mut self) -> Option<&[u8]> {
+        let value: &[u8] = self.record.value?;
+        let json = value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value).trim_ascii_start();
+        if matches!(json.first(), None | Some(b'{' | b'[')) {
+            return Some(json);
+        }
+        self.error.get_or_insert_with(|| {
+            RegistryError::Rejected("the value is not a JSON object".to_owned())
+        });
+        None
+    }
+
     fn json(&mut self, part: Part) -> Option<&str> {
         if !names_schema(self.record, part) {
             return None;

@@ -7,11 +7,14 @@ use bytes::Bytes;
 use odeon_client::{ConsumedRecord, RecordHeader, RecordView};
 use odeon_formats::client::Part;
 
+pub mod array;
 pub mod filter;
 pub mod letter;
 pub mod lines;
 pub mod redrive;
 pub mod schema;
+#[cfg(test)]
+mod tests;
 
 /// The contents of a record, borrowed from a consumer's record or from a batch.
 #[derive(Clone, Copy, Debug, Default)]

@@ -82,7 +82,9 @@ pub async fn send_topic(
     report: impl FnMut(&ConsumedRecord, Event<'_>),
 ) -> Result<(), Error> {
     let topic = client.topic(queue, false).await?;
-    let mut run = Box::pin(Redrive::open(client, &topic, options, report)).await?;
+    let defaults = ProducerConfig::default();
+    let config = ProducerConfig { max_request_bytes: defaults.buffer_bytes, ..defaults };
+    let mut run = Box::pin(Redrive::open(client, &topic, options, config, report)).await?;
     let (mut reader, ends) = read(client, &topic).await?;
     // A letter that fails again is written after `ends`, so it is not sent in a loop.
     let candidate = |(letter, _): (ConsumedRecord, _)| {
@@ -117,7 +119,13 @@ pub async fn send_letters(
     let letters: Vec<_> =
         letters.into_iter().map(|(letter, record)| (letter, Some(Ok(record)))).collect();
     let topic = client.topic(queue, false).await?;
-    let mut run = Box::pin(Redrive::open(client, &topic, options, report)).await?;
+    // The console's requests cross the mesh, which limits their size and does not keep their order.
+    let config = ProducerConfig {
+        max_request_bytes: 1_000_000,
+        max_in_flight: 1,
+        ..ProducerConfig::default()
+    };
+    let mut run = Box::pin(Redrive::open(client, &topic, options, config, report)).await?;
     Box::pin(run.find_targets(&letters)).await?;
     Box::pin(run.send_all(letters)).await?;
     Box::pin(run.close()).await
@@ -143,7 +151,11 @@ async fn read(client: &Client, topic: &Topic) -> Result<(StateReader, Ends), Cli
 }
 
 /// Creates the topic of the marks, and fences another run for the same letters.
-async fn open_producer(client: &Client, marks: &str) -> Result<TransactionalProducer, ClientError> {
+async fn open_producer(
+    client: &Client,
+    marks: &str,
+    producer: ProducerConfig,
+) -> Result<TransactionalProducer, ClientError> {
     let topic = NewTopic {
         partitions: Some(1),
         configs: vec![("cleanup.policy".to_owned(), "compact".to_owned())],
@@ -155,8 +167,6 @@ async fn open_producer(client: &Client, marks: &str) -> Result<TransactionalProd
             _ => {}
         }
     }
-    let defaults = ProducerConfig::default();
-    let producer = ProducerConfig { max_request_bytes: defaults.buffer_bytes, ..defaults };
     client
         .transactional_producer(TransactionalConfig { producer, ..TransactionalConfig::new(marks) })
         .await
@@ -226,12 +236,13 @@ impl<R: FnMut(&ConsumedRecord, Event<'_>)> Redrive<R> {
         client: &Client,
         queue: &Topic,
         options: Options,
+        config: ProducerConfig,
         report: R,
     ) -> Result<Self, Error> {
         let marks = format!("{}-redriven", queue.name);
         let mut producer = None;
         if options.execute {
-            producer = Some(open_producer(client, &marks).await?);
+            producer = Some(open_producer(client, &marks, config).await?);
         }
         let marks = Box::pin(Marks::load(client, queue, &marks)).await?;
         Ok(Self {

@@ -80,6 +80,23 @@ impl Decoder {
         Ok(Some(self.client.schema(id, &self.subject(part))?.schema.decode(&payload)?))
     }
 
+    /// Whether [`Decoder::declared`] may send a request.
+    pub fn declared_may_block(&self, record: Fields<'_>, part: Part) -> bool {
+        matches!(framed(record, part), Some(Ok((id, _))) if self.client.cached(id, &self.subject(part)).is_none())
+    }
+
+    /// Whether [`Decoder::for_search`] may send a request.
+    pub fn search_may_block(&self, record: Fields<'_>, part: Part) -> bool {
+        let Some(Ok((id, payload))) = framed(record, part) else { return false };
+        if self.client.cached(id, &self.subject(part)).is_some() {
+            return may_be_number(id, &payload) && !self.in_subject.contains_key(&(part, id));
+        }
+        let failures = self.failures.get(&part);
+        failures.is_none_or(|failures| {
+            failures.len() < MAX_FAILED_LOOKUPS && !failures.contains_key(&id)
+        })
+    }
+
     fn subject(&self, part: Part) -> Arc<str> {
         Arc::clone(&self.subjects[usize::from(part == Part::Value)])
     }

@@ -45,7 +45,7 @@ impl Field {
         (self.has_needle(json) || memchr(b'\\', json).is_some())
             && str::from_utf8(json).is_ok_and(|json| {
                 let search = Search { path: Some(&self.path), value: &self.value, depth: 0 };
-                search.finds(json.trim_start_matches('\u{feff}').trim_ascii_start())
+                search.finds(json.trim_ascii_start())
             })
     }
 
