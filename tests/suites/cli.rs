@@ -22,6 +22,7 @@ mod losses;
 mod mirror;
 mod mirror_waits;
 mod profiles;
+mod records;
 mod redrive;
 mod restore;
 mod scale_out;

@@ -11,18 +11,21 @@ use odeon_client::{
 };
 use odeon_kernel::{Clock, SystemClock};
 use odeon_model::TopicPartition;
+use odeon_record_tools::filter::Query;
+use odeon_record_tools::lines;
 
-use super::format::{FORMAT_HELP, Format, write_json};
+use super::format::{FORMAT_HELP, Format};
 use super::offset_spec::{POSITION_HELP, Position};
 use super::output::{self, Output};
-use super::schema::records::{DecodeArgs, Decoder};
 use super::signal::Interrupts;
 use super::{ClusterArgs, Failure, diagnosis};
 
 pub(super) mod outage;
 mod queue;
+mod selection;
 
 use outage::OutageCheck;
+use selection::{Selection, SelectionArgs};
 
 /// The timeout of a poll, which bounds how late the end of a partition is noticed.
 const POLL: Duration = Duration::from_millis(250);
@@ -64,25 +67,29 @@ pub(super) struct ConsumeArgs {
     committed: bool,
     #[arg(long, value_name = "PATTERN", default_value = "%s\\n", conflicts_with = "json", help = format_help())]
     format: Format,
-    /// Print each record as a line of JSON.
+    /// Print each record as a line of JSON, which `odeon produce --import` reads.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    decoding: DecodeArgs,
+    selection: SelectionArgs,
 }
 
 impl ConsumeArgs {
-    async fn connect(&self) -> Result<(Client, Decoder), Failure> {
+    async fn connect(&self, query: &Query) -> Result<(Client, Selection), Failure> {
         let settings = self.cluster.settings()?;
-        let decoder = Decoder::new(&self.decoding, &self.cluster, &settings)?;
-        Ok((diagnosis::connect(self.cluster.config_of(settings)?).await?, decoder))
+        let selection = Selection::new(self, query, &settings)?;
+        Ok((diagnosis::connect(self.cluster.config_of(settings)?).await?, selection))
     }
 
     /// Replaces `text` with the record in the selected format.
     fn render(&self, record: &ConsumedRecord, text: &mut Vec<u8>) {
         text.clear();
         if self.json {
-            write_json(record, text);
+            let TopicPartition { topic, partition } = &record.partition;
+            let mut line = lines::to_json(topic, *partition, record.offset, record.into());
+            lines::mark_decoded(&mut line, self.selection.decoded());
+            text.extend_from_slice(line.to_string().as_bytes());
+            text.push(b'\n');
         } else {
             self.format.write(record, text);
         }
@@ -91,8 +98,8 @@ impl ConsumeArgs {
 
 fn from_help() -> String {
     format!(
-        "Where to start: {POSITION_HELP} [default: end]. With --group, only `beginning` and \
-             `end` are allowed, and apply to partitions without a committed offset"
+        "Where to start: {POSITION_HELP} [default: end; beginning for a search with --until or --until-end]. \
+         With --group, only `beginning` and `end` are allowed, and apply to partitions without a committed offset"
     )
 }
 
@@ -100,15 +107,28 @@ fn format_help() -> String {
     format!("Output format for each record: {FORMAT_HELP}")
 }
 
-pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
+pub(super) async fn run(mut args: ConsumeArgs) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
     if let Some(group) = &args.queue {
         return Box::pin(queue::run(&args, group, interrupts)).await;
     }
     let clock = SystemClock::new();
+    let query = args.selection.query(args.from, clock.now_ms())?;
+    if args.from.is_none() && args.group.is_none() {
+        match (query.is_empty(), args.until_end || query.until_ms.is_some()) {
+            (false, true) => args.from = Some(Position::Beginning),
+            (false, false) => {
+                output::note("Waiting for new records. Add --until-end to search the stored ones.")
+            }
+            (true, true) => output::note(
+                "Reading starts at the end. Add --from beginning to read the stored records.",
+            ),
+            (true, false) => {}
+        }
+    }
     let set_up = async {
-        let (client, decoder) = args.connect().await?;
-        let reader = Reader::new(&args, &client, decoder).await?;
+        let (client, selection) = args.connect(&query).await?;
+        let reader = Reader::new(&args, &client, selection).await?;
         Ok::<_, Failure>((client, reader))
     };
     let (_client, mut reader) = tokio::select! {
@@ -117,7 +137,7 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
     };
     let started = clock.monotonic();
     let result = tokio::select! {
-        result = reader.read(&args) => result,
+        result = reader.read(&args, query.until_ms) => result,
         // A signal is the usual way to stop following a topic, so it is not an error.
         _ = interrupts.next() => Ok(()),
     };
@@ -134,13 +154,13 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
         _ = interrupts.next() => Err(Failure::interrupted()),
     };
     result.and(flushed)?;
-    output::note(&output::summary(count, bytes, took));
+    output::note(&(output::summary(count, bytes, took) + &reader.selection.summary()));
     closed
 }
 
 struct Reader {
     consumer: Consumer,
-    decoder: Decoder,
+    selection: Selection,
     outage: OutageCheck,
     /// The offset at which reading stops in each partition. It is looked up at the start, or once a group's assignment
     /// is known.
@@ -155,7 +175,11 @@ struct Reader {
 }
 
 impl Reader {
-    async fn new(args: &ConsumeArgs, client: &Client, decoder: Decoder) -> Result<Self, Failure> {
+    async fn new(
+        args: &ConsumeArgs,
+        client: &Client,
+        selection: Selection,
+    ) -> Result<Self, Failure> {
         let config = ConsumerConfig {
             isolation: if args.committed {
                 Isolation::ReadCommitted
@@ -187,8 +211,11 @@ impl Reader {
         }
         Ok(Self {
             consumer,
-            decoder,
-            outage: OutageCheck::new(client.admin(), args.until_end || args.max.is_some()),
+            selection,
+            outage: OutageCheck::new(
+                client.admin(),
+                args.until_end || args.max.is_some() || args.selection.until.is_some(),
+            ),
             ends,
             unprinted: None,
             left: args.max.unwrap_or(u64::MAX),
@@ -204,9 +231,14 @@ impl Reader {
         })
     }
 
-    async fn read(&mut self, args: &ConsumeArgs) -> Result<(), Failure> {
-        let mut text = Vec::new();
+    async fn read(&mut self, args: &ConsumeArgs, until_ms: Option<i64>) -> Result<(), Failure> {
+        let (mut text, clock) = (Vec::new(), SystemClock::new());
         while self.left > 0 && !self.out.is_closed() && !self.is_at_end() {
+            // Times need not rise with offsets, so a later record does not end the search.
+            if self.ends.is_none() && until_ms.is_some_and(|until| until <= clock.now_ms()) {
+                self.ends = Some(self.consumer.end_offsets().await?);
+            }
+            let count_before = self.count;
             let records = self.consumer.poll(POLL).await?;
             self.outage.polled(|| self.consumer.assignment(), records.is_empty()).await?;
             let first = records.first();
@@ -233,7 +265,7 @@ impl Reader {
                     break;
                 }
                 let value = record.value.as_ref().map_or(0, |value| value.len() as u64);
-                if !self.decode(record).await? {
+                if !self.select(record).await? {
                     continue;
                 }
                 self.left -= 1;
@@ -243,7 +275,11 @@ impl Reader {
                 args.render(record, &mut text);
                 self.out.write(&text)?;
             }
-            self.bar.set_message(format!("{} records", self.count));
+            if args.group.is_none() && self.count == count_before {
+                // A search may print nothing more after `head` has closed the pipe.
+                self.out.detect_closed();
+            }
+            self.bar.set_message(format!("{} records{}", self.count, self.selection.summary()));
             self.out.flush()?;
             if !self.out.is_closed() {
                 self.unprinted = None;
@@ -253,8 +289,8 @@ impl Reader {
     }
 
     /// Returns whether to print the record. After a failure, a group resumes at this record.
-    async fn decode(&mut self, record: &mut ConsumedRecord) -> Result<bool, Failure> {
-        let result = self.decoder.decode(record).await;
+    async fn select(&mut self, record: &mut ConsumedRecord) -> Result<bool, Failure> {
+        let result = self.selection.apply(record).await;
         if result.is_err() && self.out.flush().is_ok() && !self.out.is_closed() {
             self.unprinted = Some((record.partition.clone(), record.offset));
         }

@@ -1,7 +1,6 @@
-//! How a record is printed: by a pattern, or as JSON.
+//! Prints a record by a pattern.
 
 use odeon_client::ConsumedRecord;
-use serde_json::{Map, Value, json};
 
 /// The tokens of a pattern, for `--help`.
 pub(super) const FORMAT_HELP: &str = "%t topic, %p partition, %o offset, %T timestamp, %k key, %s value, \
@@ -142,51 +141,6 @@ impl Format {
     }
 }
 
-/// Appends a record as a line of JSON. Bytes that are not UTF-8 come as `NAME_base64`.
-pub(super) fn write_json(record: &ConsumedRecord, out: &mut Vec<u8>) {
-    let mut object = Map::new();
-    object.insert("topic".to_owned(), json!(&*record.partition.topic));
-    object.insert("partition".to_owned(), json!(record.partition.partition));
-    object.insert("offset".to_owned(), json!(record.offset));
-    object.insert("timestamp_ms".to_owned(), json!(record.timestamp_ms));
-    insert_bytes(&mut object, "key", record.key.as_deref());
-    insert_bytes(&mut object, "value", record.value.as_deref());
-    let headers = record.headers.iter().map(|header| {
-        let mut entry = Map::new();
-        insert_bytes(&mut entry, "key", Some(&header.key));
-        insert_bytes(&mut entry, "value", header.value.as_deref());
-        Value::Object(entry)
-    });
-    object.insert("headers".to_owned(), headers.collect());
-    out.extend_from_slice(Value::Object(object).to_string().as_bytes());
-    out.push(b'\n');
-}
-
-fn insert_bytes(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
-    match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
-        None => drop(object.insert(name.to_owned(), Value::Null)),
-        Some((_, Ok(text))) => drop(object.insert(name.to_owned(), json!(text))),
-        Some((bytes, Err(_))) => {
-            object.insert(format!("{name}_base64"), json!(base64(bytes)));
-        }
-    }
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |index: usize| u32::from(chunk.get(index).copied().unwrap_or(0));
-        let group = (byte(0) << 16) | (byte(1) << 8) | byte(2);
-        for index in 0..4 {
-            let sextet = (group >> (18 - 6 * index)) & 63;
-            let shown = index <= chunk.len();
-            text.push(if shown { char::from(ALPHABET[sextet as usize]) } else { '=' });
-        }
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -216,23 +170,6 @@ mod tests {
     fn an_invalid_pattern_is_rejected() {
         for text in ["%", "%q", "\\", "\\q", "\\x4", "\\xzz"] {
             assert!(text.parse::<Format>().is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn json_keeps_bytes_that_are_not_text() {
-        let mut out = Vec::new();
-        write_json(&record(), &mut out);
-        let value: Value = serde_json::from_slice(&out).unwrap();
-        assert_eq!(value["key"], "k");
-        assert_eq!(value["value_base64"], "//4=");
-        assert_eq!(value["headers"][1]["value"], "2");
-    }
-
-    #[test]
-    fn base64_pads() {
-        for (bytes, text) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v")] {
-            assert_eq!(base64(bytes.as_bytes()), text);
         }
     }
 }

@@ -1,9 +1,11 @@
-//! Reads lines from standard input or a file without blocking the runtime's threads.
+//! Reads lines, an array's elements, or all of standard input or a file, without blocking the runtime's threads.
 
+use std::fmt;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use odeon_kernel::Blocking;
+use odeon_record_tools::array::{self, Splitter};
 
 use super::{Failure, text_file, text_stream};
 
@@ -11,6 +13,33 @@ use super::{Failure, text_file, text_stream};
 const BURST: usize = 4096;
 /// Bytes that are read ahead.
 const BUFFER_BYTES: usize = 256 * 1024;
+
+const LIMIT_HINT: &str = "Use --max-record-bytes to raise the limit.";
+
+/// What takes the place of a line.
+pub(super) enum Framing {
+    Lines,
+    Whole,
+    Array(Splitter),
+}
+
+/// Where in the input a record is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Line(u64),
+    Whole,
+    Element { number: u64, line: u64 },
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Line(line) => write!(out, "line {line}"),
+            Self::Whole => out.write_str("the input"),
+            Self::Element { number, line } => write!(out, "line {line}, element {number}"),
+        }
+    }
+}
 
 /// A source of lines.
 pub(super) struct Lines {
@@ -21,6 +50,7 @@ pub(super) struct Lines {
 
 struct Source {
     reader: BufReader<Box<dyn Read + Send>>,
+    framing: Framing,
     longest: usize,
     /// Whether only LF ends a line, and all other bytes belong to it.
     is_raw: bool,
@@ -35,7 +65,7 @@ struct Source {
 
 /// Lines without their terminators, and whether the input has ended.
 pub(super) struct Burst {
-    pub(super) lines: Vec<Vec<u8>>,
+    pub(super) lines: Vec<(Place, Vec<u8>)>,
     pub(super) is_last: bool,
 }
 
@@ -46,6 +76,10 @@ impl Lines {
         let (input, size_bytes) = text_file::open(file.unwrap_or(Path::new("-")))?;
         let source = Source::new(input, longest, is_raw);
         Ok(Self { source: Some(source), size_bytes })
+    }
+
+    pub(super) fn framed(self, framing: Framing) -> Self {
+        Self { source: self.source.map(|source| Source { framing, ..source }), ..self }
     }
 
     /// The size of the input, if it is known.
@@ -75,6 +109,7 @@ impl Source {
     fn new(input: Box<dyn Read + Send>, longest: usize, is_raw: bool) -> Self {
         Self {
             reader: BufReader::new(Box::new(io::empty())),
+            framing: Framing::Lines,
             longest,
             is_raw,
             undecoded: Some(input),
@@ -101,13 +136,56 @@ impl Source {
     }
 
     /// Returns whether the input has ended.
-    fn fill(&mut self, lines: &mut Vec<Vec<u8>>) -> Result<bool, Failure> {
+    fn fill(&mut self, lines: &mut Vec<(Place, Vec<u8>)>) -> Result<bool, Failure> {
         if let Some(mut input) = self.undecoded.take() {
             if !self.is_raw {
                 input = text_stream::decoded(input).map_err(unreadable)?;
             }
             self.reader = BufReader::with_capacity(BUFFER_BYTES, input);
         }
+        let splitter = match &mut self.framing {
+            Framing::Lines => return self.fill_lines(lines),
+            Framing::Whole => {
+                lines.push((Place::Whole, self.read_whole()?));
+                return Ok(true);
+            }
+            Framing::Array(splitter) => splitter,
+        };
+        let buffer = self.reader.fill_buf().map_err(unreadable)?;
+        let (count, mut bytes) = (buffer.len(), buffer.iter());
+        let split = |byte: &u8| {
+            if let Some(element) = splitter.push(*byte)? {
+                self.number += 1;
+                lines
+                    .push((Place::Element { number: self.number, line: splitter.line() }, element));
+            }
+            Ok(())
+        };
+        let result = if count > 0 { bytes.try_for_each(split) } else { splitter.finish() };
+        self.reader.consume(count);
+        result.map(|()| count == 0).map_err(|error| {
+            let place = Place::Element { number: self.number + 1, line: splitter.line() };
+            let failure = Failure::new(format!("{place}: {error}"));
+            if matches!(error, array::Error::TooLong(_)) {
+                failure.hint(LIMIT_HINT)
+            } else {
+                failure
+            }
+        })
+    }
+
+    fn read_whole(&mut self) -> Result<Vec<u8>, Failure> {
+        let (mut all, longest) = (Vec::new(), self.longest);
+        let mut reader = self.reader.by_ref().take((longest as u64).saturating_add(1));
+        if reader.read_to_end(&mut all).map_err(unreadable)? > longest {
+            return Err(
+                Failure::new(format!("the input is longer than {longest} bytes")).hint(LIMIT_HINT)
+            );
+        }
+        Ok(all)
+    }
+
+    fn fill_lines(&mut self, lines: &mut Vec<(Place, Vec<u8>)>) -> Result<bool, Failure> {
         let is_raw = self.is_raw;
         let is_end = |byte: &u8| *byte == b'\n' || *byte == b'\r' && !is_raw;
         let mut line = Vec::new();
@@ -119,7 +197,7 @@ impl Source {
             }
             let buffer = self.reader.fill_buf().map_err(unreadable)?;
             if buffer.is_empty() {
-                lines.extend((!line.is_empty()).then_some(line));
+                lines.extend((!line.is_empty()).then_some((Place::Line(self.number + 1), line)));
                 return Ok(true);
             }
             if std::mem::take(&mut self.after_cr) && buffer.starts_with(b"\n") {
@@ -134,9 +212,7 @@ impl Source {
             if line.len() + text.len() > self.longest {
                 let (number, longest) = (self.number + 1, self.longest);
                 let message = format!("line {number} is longer than {longest} bytes");
-                return Err(
-                    Failure::new(message).hint("Use --max-record-bytes to raise the limit.")
-                );
+                return Err(Failure::new(message).hint(LIMIT_HINT));
             }
             line.extend_from_slice(text);
             self.after_cr = rest.starts_with(b"\r");
@@ -144,7 +220,7 @@ impl Source {
             self.reader.consume(count);
             if end.is_some() {
                 self.number += 1;
-                lines.push(std::mem::take(&mut line));
+                lines.push((Place::Line(self.number), std::mem::take(&mut line)));
             }
         }
     }
@@ -182,7 +258,7 @@ mod tests {
         let mut lines = Vec::new();
         loop {
             let burst = source.burst()?;
-            lines.extend(burst.lines);
+            lines.extend(burst.lines.into_iter().map(|(_, line)| line));
             if burst.is_last {
                 return Ok(lines);
             }
@@ -233,7 +309,7 @@ mod tests {
     fn a_line_beyond_the_limit_is_an_error_with_its_number() {
         let mut source = source(b"1234\n12345\n", 64, 4, false);
         let burst = source.burst().unwrap();
-        assert_eq!((burst.lines, burst.is_last), (vec![b"1234".to_vec()], false));
+        assert_eq!((burst.lines, burst.is_last), (vec![(Place::Line(1), b"1234".to_vec())], false));
         let error = source.burst().err().unwrap();
         assert_eq!(error.to_string(), "line 2 is longer than 4 bytes");
     }

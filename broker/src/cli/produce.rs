@@ -1,24 +1,41 @@
 //! `odeon produce`: sends each line as a record. It stops at the first line that it cannot read or encode.
 
-use std::collections::VecDeque;
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use indicatif::ProgressBar;
+use odeon_client::partitioner::Partitioner;
 use odeon_client::{
-    Acks, Codec, Compression, Delivery, Producer, ProducerConfig, Record, RecordHeader,
+    Acks, Client, Codec, Compression, ErrorCode, ProducerConfig, Record, RecordHeader, Topic,
 };
 use odeon_kernel::{Clock, SystemClock};
+use odeon_record_tools::array::Splitter;
 use serde_json::json;
 
-use super::input::Lines;
-use super::schema::records::{EncodeArgs, Encoder};
+use super::actor::KeyType;
+use super::input::{Framing, Lines};
+use super::schema::records::{EncodeArgs, Encoders};
 use super::signal::Interrupts;
-use super::{ClusterArgs, Failure, diagnosis, format, output};
+use super::{ClusterArgs, Failure, diagnosis, format, output, suggestion};
 
-/// The most records in flight.
-const MAX_PENDING: usize = 100_000;
+mod import;
+mod run;
+
+use import::Import;
+pub(super) use run::Run;
+
+/// The room for a record's key, headers and framing, on top of its line.
+const OVERHEAD_BYTES: usize = 64 * 1024;
+
+/// The hash that places a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum KeyHash {
+    #[value(aliases = ["murmur2_random", "java"])]
+    Murmur2,
+    #[value(aliases = ["consistent_random", "librdkafka"])]
+    Crc32,
+}
 
 /// The acknowledgements that the producer waits for.
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -45,6 +62,7 @@ impl From<AcksArg> for Acks {
 }
 
 #[derive(Debug, Args)]
+#[command(group(clap::ArgGroup::new("keys").multiple(true)))]
 pub(super) struct ProduceArgs {
     /// Topic to write to. A missing topic is created if the cluster has auto.create.topics.enable=true.
     topic: String,
@@ -57,14 +75,43 @@ pub(super) struct ProduceArgs {
     /// order mark is dropped, and UTF-16 is converted to UTF-8.
     #[arg(long)]
     raw: bool,
+    /// Read the records that `odeon consume --json` or the console has exported, with their keys, headers, times and
+    /// partitions.
+    #[arg(long, group = "keys", conflicts_with_all = ["key_separator", "null_value", "whole_file"])]
+    import: bool,
+    /// Give imported records the current time.
+    #[arg(long, requires = "import")]
+    new_timestamps: bool,
+    /// Send the whole input as one record, byte for byte.
+    #[arg(long, conflicts_with_all = ["key_separator", "json_array"])]
+    whole_file: bool,
+    /// Read one JSON array, and treat each element as a line.
+    #[arg(long, conflicts_with = "key_separator")]
+    json_array: bool,
+    /// The key of every record.
+    #[arg(
+        long,
+        short = 'k',
+        allow_negative_numbers = true,
+        group = "keys",
+        conflicts_with = "key_separator"
+    )]
+    key: Option<String>,
+    /// The type of --key.
+    #[arg(long, value_enum, default_value = "text", value_name = "TYPE", requires = "key")]
+    key_type: KeyType,
     /// Separator between the key and the value of a line; `\t` means a tab. A line without the separator has no
     /// key.
-    #[arg(long, short = 'K', value_name = "TEXT", value_parser = parse_separator)]
+    #[arg(long, short = 'K', value_name = "TEXT", value_parser = parse_separator, group = "keys")]
     key_separator: Option<Separator>,
     /// Write to this partition [default: chosen by the key's hash; records without a key are spread over all
     /// partitions].
     #[arg(long, short = 'p', value_name = "NUMBER")]
     partition: Option<i32>,
+    /// The hash that places a key: `murmur2` as in Java, or `crc32` as in librdkafka and kcat [default: murmur2;
+    /// imported records keep their partitions].
+    #[arg(long, value_enum, value_name = "HASH", conflicts_with = "partition")]
+    partitioner: Option<KeyHash>,
     /// Add a header to every record. Can be repeated.
     #[arg(long = "header", short = 'H', value_name = "KEY=VALUE")]
     headers: Vec<String>,
@@ -121,6 +168,8 @@ impl Template {
     fn new(args: &ProduceArgs) -> Result<Self, Failure> {
         let mut record = Record::to(args.topic.as_str());
         record.partition = args.partition;
+        record.key =
+            args.key.as_ref().map(|key| args.key_type.encode(key)).transpose()?.map(Into::into);
         for header in &args.headers {
             let (key, value) = header.split_once('=').ok_or_else(|| {
                 Failure::usage(format!("invalid header '{header}': expected KEY=VALUE"))
@@ -156,98 +205,53 @@ fn find(text: &[u8], part: &[u8]) -> Option<usize> {
     text.windows(part.len()).position(|window| window == part)
 }
 
-/// The records in flight, in the order of their lines.
-pub(super) struct Run {
-    /// Each delivery has the number of its line.
-    pending: VecDeque<(u64, Delivery)>,
-    lines: u64,
-    bytes: u64,
-    written: u64,
-    bar: ProgressBar,
-    /// Whether each record must be acknowledged before the next is sent.
-    is_sync: bool,
-}
-
-/// Turns a line into a record, or skips it.
-type Convert<'a> = &'a dyn Fn(Vec<u8>) -> Result<Option<Record>, Failure>;
-
-impl Run {
-    pub(super) fn new(bar: ProgressBar, is_sync: bool) -> Self {
-        Self { pending: VecDeque::new(), lines: 0, bytes: 0, written: 0, bar, is_sync }
-    }
-
-    /// Sends the lines and waits for their acknowledgements. Returns the reason if the input was not read to its end.
-    pub(super) async fn send(
-        &mut self,
-        producer: &Producer,
-        lines: &mut Lines,
-        convert: Convert<'_>,
-        interrupts: &mut Interrupts,
-    ) -> Result<Option<Failure>, Failure> {
-        let cut_short = tokio::select! {
-            result = pump(producer, convert, lines, self) => result?,
-            _ = interrupts.next() => Some(Failure::interrupted()),
-        };
-        // What was read is sent, also after Ctrl-C or an invalid line. A second Ctrl-C abandons it.
-        tokio::select! {
-            () = producer.flush() => {}
-            _ = interrupts.next() => return Err(Failure::interrupted()),
-        }
-        let settled = self.collect_acks(true).await;
-        self.bar.finish_and_clear();
-        settled.map(|()| cut_short)
-    }
-
-    /// Collects acknowledgements. Waits while too much is in flight, or with `all` until nothing is.
-    async fn collect_acks(&mut self, all: bool) -> Result<(), Failure> {
-        while let Some((line, first)) = self.pending.front_mut() {
-            let line = *line;
-            let outcome = match first.now() {
-                Some(outcome) => outcome,
-                None if all || self.pending.len() > MAX_PENDING => match self.pending.front_mut() {
-                    Some((_, first)) => first.wait().await,
-                    None => return Ok(()),
-                },
-                None => break,
-            };
-            outcome.map_err(|error| {
-                Failure::new(format!("line {line}: {error}"))
-                    .hint(format!("{} records before this line were written.", self.written))
-            })?;
-            self.written += 1;
-            self.pending.pop_front();
-        }
-        self.bar.set_message(format!("{} records", self.written));
-        Ok(())
-    }
-}
-
 pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     let template = Template::new(&args)?;
-    let mut lines = Lines::open(args.file.as_deref(), args.max_record_bytes, args.raw)?;
+    let mut lines = open(&args)?;
     let mut interrupts = Interrupts::new()?;
     let clock = SystemClock::new();
     let set_up = async {
         let settings = args.cluster.settings()?;
-        let encoder = Encoder::new(&args.encoding, &args.topic, &args.cluster, &settings).await?;
+        let encoders = Encoders::new(&args.encoding, &args.topic, &args.cluster, &settings).await?;
         let client = diagnosis::connect(args.cluster.config_of(settings)?).await?;
-        Ok::<_, Failure>((client, encoder))
+        let (mut created, mut import) = (creation_note(&client, &args.topic).await, None);
+        if args.import {
+            import = Some(Import::new(&args, &client).await?);
+            if let Some(note) = created.take() {
+                output::note(&note);
+            }
+        }
+        Ok::<_, Failure>((client, encoders, import, created))
     };
-    let (client, encoder) = tokio::select! {
-        result = set_up => result?,
+    let (client, encoders, import, created) = tokio::select! {
+        result = Box::pin(set_up) => result?,
         _ = interrupts.next() => return Err(Failure::interrupted()),
     };
     let producer = client.producer(config(&args))?;
     let started = clock.monotonic();
     let mut run = Run::new(output::progress(lines.size_bytes()), false);
-    let convert = |line| {
-        let mut record = template.record(line);
-        if encoder.skips(&record) {
-            return Ok(None);
+    run.first_note = created;
+    let is_first = Cell::new(true);
+    let convert = |line: Vec<u8>| {
+        if is_first.take()
+            && let Some(doubt) = doubt(&args, &line)
+        {
+            output::note(&format!("warning: {doubt}"));
         }
-        encoder.encode(&mut record).map(|()| Some(record))
+        let is_blank =
+            |record: &Record| record.key == template.record.key && encoders.skips(record);
+        let record = match &import {
+            Some(import) => import.record(&line, &template, &encoders)?,
+            None => Some(template.record(line)).filter(|record| !is_blank(record)),
+        };
+        record.map(|mut record| encoders.encode(&mut record).map(|()| record)).transpose()
     };
-    let cut_short = run.send(&producer, &mut lines, &convert, &mut interrupts).await?;
+    let result = run.send(&producer, &mut lines, &convert, &mut interrupts).await;
+    let cut_short = match result {
+        // After a second Ctrl-C, it is not known what was written.
+        Err(failure) if !failure.is_operational() => return Err(failure),
+        result => result.unwrap_or_else(Some),
+    };
     let took = clock.monotonic().saturating_sub(started);
     if args.json {
         let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
@@ -258,54 +262,62 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
             "took_ms": took_ms,
         }))?;
     } else {
-        output::note(&output::summary(run.written, run.bytes, took));
+        let summary = output::summary(run.written, run.bytes, took);
+        output::note(&format!("{summary}, sent to {}", args.topic));
     }
     producer.close().await;
     cut_short.map_or(Ok(()), Err)
 }
 
-/// Sends the input's lines. Returns the input's error, if one ended the reading.
-async fn pump(
-    producer: &Producer,
-    convert: Convert<'_>,
-    lines: &mut Lines,
-    run: &mut Run,
-) -> Result<Option<Failure>, Failure> {
-    loop {
-        let burst = match lines.next().await {
-            Ok(burst) => burst,
-            Err(error) => return Ok(Some(error)),
-        };
-        for line in burst.lines {
-            let bytes = line.len() as u64;
-            run.lines += 1;
-            run.bar.inc(bytes + 1);
-            let number = run.lines;
-            let record = match convert(line) {
-                Ok(Some(record)) => record,
-                Ok(None) => continue,
-                Err(failure) => return Ok(Some(failure.prefix(&format!("line {number}")))),
-            };
-            match producer.enqueue(record).await {
-                Ok(delivery) => run.pending.push_back((number, delivery)),
-                Err(error) => return Ok(Some(Failure::new(format!("line {number}: {error}")))),
-            }
-            run.bytes += bytes;
-            if run.is_sync {
-                run.collect_acks(true).await?;
-            }
+fn open(args: &ProduceArgs) -> Result<Lines, Failure> {
+    let longest = match args.import {
+        // JSON may take six bytes for one. The producer limits the record itself.
+        true => args.max_record_bytes.saturating_add(OVERHEAD_BYTES).saturating_mul(6),
+        false => args.max_record_bytes,
+    };
+    let is_raw = args.raw || args.whole_file && args.encoding.encode.is_none();
+    Ok(Lines::open(args.file.as_deref(), longest, is_raw)?.framed(
+        match (args.whole_file, args.json_array) {
+            (true, _) => Framing::Whole,
+            (_, true) => Framing::Array(Splitter::new(longest)),
+            _ => Framing::Lines,
+        },
+    ))
+}
+
+/// Returns a warning if the first line suggests that an option is missing.
+fn doubt(args: &ProduceArgs, line: &[u8]) -> Option<&'static str> {
+    match line.trim_ascii() {
+        _ if args.import || args.whole_file || args.raw => None,
+        b"[" | b"[{" => {
+            Some("each line becomes a record; --json-array sends each element of an array")
         }
-        run.collect_acks(false).await?;
-        if burst.is_last {
-            return Ok(None);
-        }
+        b"{" => Some("each line becomes a record; --whole-file sends the input as one"),
+        _ => import::is_export(line).then_some(
+            "each line of this export becomes a value; --import restores the exported records",
+        ),
     }
+}
+
+/// Returns what to say once a topic that is missing now has been created. The producer reports any error itself.
+async fn creation_note(client: &Client, name: &str) -> Option<String> {
+    let (_, found) = client.admin().describe_topics(&[name]).await.ok()?.pop()?;
+    found.err().filter(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition))?;
+    let known = client.admin().cluster().await.map(|all| all.topics()).unwrap_or_default();
+    let similar = suggestion::closest(name, known.iter().map(|topic| &*topic.name));
+    let question = similar.map(|similar| format!("; did you mean '{similar}'?"));
+    Some(format!("created topic '{name}'{}", question.unwrap_or_default()))
+}
+
+/// librdkafka's `consistent_random`, which hashes only keys that are not empty.
+fn crc32_partition(record: &Record, topic: &Topic) -> Option<i32> {
+    let hash = crc32fast::hash(record.key.as_ref().filter(|key| !key.is_empty())?);
+    (hash as usize).checked_rem(topic.partitions.len())?.try_into().ok()
 }
 
 fn config(args: &ProduceArgs) -> ProducerConfig {
     let timeout = args.cluster.timeout();
-    // A record's key, headers and framing come on top of its line.
-    let largest = args.max_record_bytes.saturating_add(64 * 1024);
+    let largest = args.max_record_bytes.saturating_add(OVERHEAD_BYTES);
     ProducerConfig {
         acks: args.acks.into(),
         compression: Codec::from(args.compression),
@@ -316,6 +328,8 @@ fn config(args: &ProduceArgs) -> ProducerConfig {
         request_timeout: timeout,
         delivery_timeout: timeout,
         max_block: timeout,
+        partitioner: (args.partitioner == Some(KeyHash::Crc32))
+            .then(|| Partitioner::new(crc32_partition)),
         ..Default::default()
     }
 }

@@ -14,6 +14,7 @@ mod log_recovery;
 mod messages;
 mod principal_rules;
 mod record_batch;
+mod record_tools;
 mod sasl;
 mod schemas;
 
@@ -46,6 +47,7 @@ pub const TARGETS: &[(&str, Check)] = &[
     ("postgres", odeon_connect_postgres::decode_anything),
     ("principal_rules", |data| typed(data, principal_rules::check)),
     ("record_batch", record_batch::check),
+    ("record_tools", record_tools::check),
     #[cfg(feature = "node")]
     ("remote_objects", odeon_actors::tiering::fuzz_objects),
     ("request_decode", messages::check_request),

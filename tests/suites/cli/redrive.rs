@@ -86,6 +86,11 @@ fn a_record_is_sent_once_however_many_letters_name_it() {
     }
     assert_eq!(redrive(&shell, ""), 1);
     assert_eq!(read(&shell, "other", 0), "k=v,");
+
+    shell.ok("produce dead -K =", "no=headers");
+    assert_eq!(redrive(&shell, "--key no"), 0);
+    assert_eq!([1, 2].map(|_| redrive(&shell, "--key no --to other")), [1, 0]);
+    assert_eq!(read(&shell, "other", 1), "no=headers,");
 }
 
 #[test]

@@ -4,12 +4,13 @@
 
 use odeon_client::{AcquiredRecord, Outcome, QueueConfig, ShareConsumer};
 use odeon_kernel::{Clock, SystemClock};
+use odeon_record_tools::filter::Query;
 
 use super::outage::OutageCheck;
+use super::selection::Selection;
 use super::{ConsumeArgs, POLL};
 use crate::cli::Failure;
 use crate::cli::output::{self, Output};
-use crate::cli::schema::records::Decoder;
 use crate::cli::signal::Interrupts;
 
 pub(super) async fn run(
@@ -46,7 +47,7 @@ pub(super) async fn run(
 
 struct Reader {
     consumer: ShareConsumer,
-    decoder: Decoder,
+    selection: Selection,
     outage: OutageCheck,
     out: Output,
     /// The records to acknowledge after the next flush.
@@ -57,13 +58,13 @@ struct Reader {
 
 impl Reader {
     async fn new(args: &ConsumeArgs, group: &str) -> Result<Self, Failure> {
-        let (client, decoder) = args.connect().await?;
+        let (client, selection) = args.connect(&Query::default()).await?;
         for topic in &args.topics {
             client.topic(topic, false).await?;
         }
         Ok(Self {
             consumer: client.share_consumer(QueueConfig::new(group, &args.topics))?,
-            decoder,
+            selection,
             outage: OutageCheck::new(client.admin(), args.max.is_some()),
             out: Output::new(),
             handled: Vec::new(),
@@ -85,7 +86,7 @@ impl Reader {
             self.out.detect_closed();
             for mut acquired in records {
                 let size = acquired.record.value.as_ref().map_or(0, |value| value.len() as u64);
-                if !self.decoder.decode(&mut acquired.record).await? {
+                if !self.selection.apply(&mut acquired.record).await? {
                     self.handled.push((acquired, Outcome::Reject));
                     continue;
                 }
