@@ -53,6 +53,12 @@ def console(reader: Reader) -> None:
     reader.run(f"curl -fsSL {address} {address}/topics", "greetings")
 
 
+def records(reader: Reader) -> None:
+    reader.run(reader.block("topic create"))
+    reader.run(reader.block("--field"), '^{"id":7,')
+    reader.run(reader.block("--import"), "^2 records.* sent to sales-copy$")
+
+
 def queues(reader: Reader) -> None:
     reader.follow(reader.block("topic create emails"), '^{"to":"ann@example.com"}$')
     reader.run(reader.block("topic create dlq"))
@@ -170,6 +176,7 @@ PAGES = {
     "applications.md": applications,
     "console.md": console,
     "troubleshooting.md": "its addresses are examples",
+    "records.md": records,
     "queues.md": queues,
     "registry.md": registry,
     "connect/running.md": connect,
