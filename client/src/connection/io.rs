@@ -9,6 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 
 use super::{Link, Outgoing, Waiter};
+use crate::ClientError;
 
 /// The most requests in one write.
 const MAX_BURST: usize = 64;
@@ -79,6 +80,7 @@ pub(super) async fn read_responses<R: AsyncRead + Unpin>(
     link: Arc<Link>,
 ) {
     let mut buffer = BytesMut::new();
+    let mut has_responded = false;
     loop {
         let frame = tokio::select! {
             frame = read_frame(&mut socket, &mut buffer, max_frame_bytes) => frame,
@@ -86,8 +88,10 @@ pub(super) async fn read_responses<R: AsyncRead + Unpin>(
         };
         let frame = match frame {
             Ok(frame) => frame,
-            Err(reason) => return link.fail(reason),
+            Err(reason) if has_responded => return link.fail(reason),
+            Err(reason) => return fail_first_response(&link, &buffer, reason),
         };
+        has_responded = true;
         // The waiter was queued before its request's bytes left.
         let Ok(waiter) = waiters.try_recv() else {
             return link.fail("received a response without a pending request");
@@ -100,6 +104,20 @@ pub(super) async fn read_responses<R: AsyncRead + Unpin>(
         // The caller may have stopped waiting.
         let _ = waiter.answer.send(frame);
     }
+}
+
+/// Closes the connection, and names the server's protocol if its first bytes show that it is not Kafka's.
+fn fail_first_response(link: &Link, received: &[u8], reason: String) {
+    let reason = match received.first_chunk::<4>() {
+        Some([0x15, 3, ..]) => return link.fail("the port requires TLS"),
+        Some(b"HTTP") => "the port speaks HTTP, and is not a Kafka listener",
+        // A first response is short and has a low correlation id, so both numbers start with a zero byte.
+        Some([b' '..=b'~', ..]) => "the port speaks another protocol, and is not a Kafka listener",
+        _ => return link.fail(reason),
+    };
+    let address = Arc::clone(&link.address);
+    let _ = link.failure.set(ClientError::Connect { address, reason: reason.into() });
+    link.fail(reason);
 }
 
 /// Reads one frame, without its length. Memory is allocated as bytes arrive, because the length is not trusted.

@@ -100,6 +100,27 @@ async fn the_newest_common_version_is_chosen() {
 }
 
 #[tokio::test]
+async fn a_server_of_another_protocol_is_named() {
+    for (greeting, reason, is_unheard) in [
+        ("HTTP/1.1 400 Bad Request\r\n", "speaks HTTP", true),
+        ("SSH-2.0-OpenSSH\r\n", "not a Kafka listener", true),
+        ("\x15\x03\x03\x00\x02\x02\x32", "requires TLS", false),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        odeon_kernel::spawn(async move {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            socket.write_all(greeting.as_bytes()).await.unwrap();
+            let _ = socket.read_to_end(&mut Vec::new()).await;
+        });
+        let address = HostPort { host: "127.0.0.1".to_owned(), port };
+        let error = Connection::open(&address, &options()).await.unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+        assert_eq!(error.is_unheard(), is_unheard, "{error}");
+    }
+}
+
+#[tokio::test]
 async fn pipelined_requests_get_their_own_responses() {
     let connection = connect(Answer::Echo).await;
     let pending: Vec<_> =
