@@ -3,7 +3,7 @@
 //! ```text
 //! coordinators on this node --- committed offsets, a page at a time ---+
 //!                                                                      +--> lag by group and topic
-//! each partition's leader ----- high watermarks, from its views -------+
+//! each partition's leader ----- high watermarks and log start offsets -+
 //! ```
 //!
 //! The offsets are read first, so a high watermark is never older than the offset that it is compared with. If a
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use odeon_kernel::clock::timeout;
 use odeon_mesh::{MAX_MESSAGE_BYTES, Mesh};
 use odeon_metadata::{MetadataImage, NO_LEADER};
@@ -23,8 +23,9 @@ use crate::group::GroupProgress;
 use crate::node::NodeHandle;
 use crate::partition::RoutingTable;
 
-/// The service's name in the mesh.
-const SERVICE: &str = "high-watermarks";
+/// The names of the services in the mesh.
+const ENDS: &str = "high-watermarks";
+const STARTS: &str = "log-start-offsets";
 /// The most partitions in one call. The leader reads them without yielding.
 const PARTITIONS_PER_CALL: usize = 2_000;
 /// How long the coordinators may take to respond, and then the leaders.
@@ -32,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A topic's id and a partition's index.
 type Key = ([u8; 16], PartitionId);
-type HighWatermarks = BTreeMap<Key, Offset>;
+type Offsets = BTreeMap<Key, Offset>;
 
 /// The groups that a node coordinates.
 #[derive(Debug, Default)]
@@ -71,19 +72,28 @@ pub struct TopicLag {
     /// The sum of the high watermarks minus the committed offsets; `None` if a high watermark is unknown, or if no
     /// partition has a valid offset.
     pub lag: Option<u64>,
+    /// The part of the lag that lies before the log start offsets, and so was deleted unread; `None` if one of them is
+    /// unknown.
+    pub deleted_unread: Option<u64>,
     /// The topic's partitions that have no committed offset, and so are not part of the sums.
     pub uncommitted_partitions: usize,
 }
 
-/// Serves the high watermarks of the partitions that this node leads to other nodes.
+/// Serves the high watermarks and log start offsets of the partitions that this node leads to other nodes.
 pub fn serve(mesh: &dyn Mesh, routing: Arc<RoutingTable>) {
-    let respond = move |_, keys: Vec<Key>| {
-        let of = |(topic, partition): &Key| routing.get(Uuid(*topic), *partition);
-        let routes = keys.iter().map(of);
-        let found: Vec<_> = routes.map(|route| Some(route?.view.high_watermark())).collect();
-        std::future::ready(Ok(found))
-    };
-    odeon_mesh::serve(mesh, SERVICE, MAX_MESSAGE_BYTES, respond);
+    for (service, routing) in [(STARTS, Arc::clone(&routing)), (ENDS, routing)] {
+        let respond = move |_, keys: Vec<Key>| {
+            let offset = |(topic, partition): &Key| {
+                let route = routing.get(Uuid(*topic), *partition)?;
+                Some(match service {
+                    STARTS => route.view.log_start_offset(),
+                    _ => route.view.high_watermark(),
+                })
+            };
+            std::future::ready(Ok(Vec::from_iter(keys.iter().map(offset))))
+        };
+        odeon_mesh::serve(mesh, service, MAX_MESSAGE_BYTES, respond);
+    }
 }
 
 /// Measures the lag of the groups that this node coordinates. It waits for other actors and nodes for at most two
@@ -106,17 +116,24 @@ pub async fn measure(node: &NodeHandle) -> Lags {
         let plan = move || partitions_by_leader(&groups, &image);
         node.blocking.run(plan).await
     };
-    let asking = leaders.iter().map(|(id, keys)| ask_leader(node, *id, keys));
-    let found = join_all(asking).await;
+    let ask = |service: &'static str| {
+        join_all(leaders.iter().map(move |(id, keys)| ask_leader(node, service, *id, keys)))
+    };
+    let (starts, ends) = join(ask(STARTS), ask(ENDS)).await;
     let routing = Arc::clone(&node.routing);
     let compare = move || {
-        let remote: HighWatermarks = found.into_iter().flatten().collect();
+        let [starts, ends] =
+            [starts, ends].map(|found| Offsets::from_iter(found.into_iter().flatten()));
+        let log_start = |topic: TopicId, partition| {
+            let local = || Some(routing.view(topic, partition)?.log_start_offset());
+            starts.get(&(topic.0, partition)).copied().or_else(local)
+        };
         let high_watermark = |topic: TopicId, partition| {
             let local = || Some(routing.view(topic, partition)?.high_watermark());
-            remote.get(&(topic.0, partition)).copied().or_else(local)
+            ends.get(&(topic.0, partition)).copied().or_else(local)
         };
         for group in groups.iter() {
-            lags.add(group, &image, high_watermark);
+            lags.add(group, &image, log_start, high_watermark);
         }
         lags
     };
@@ -149,7 +166,7 @@ pub async fn high_watermarks(
         }
     }
     leaders.remove(&NO_LEADER);
-    let requests = leaders.iter().map(|(id, keys)| ask_leader(node, *id, keys));
+    let requests = leaders.iter().map(|(id, keys)| ask_leader(node, ENDS, *id, keys));
     for ((topic, index), offset) in join_all(requests).await.into_iter().flatten() {
         found.insert((Uuid(topic), index), offset);
     }
@@ -174,8 +191,13 @@ fn partitions_by_leader(
     leaders
 }
 
-/// The high watermarks that another node reports in time.
-async fn ask_leader(node: &NodeHandle, leader: NodeId, keys: &[Key]) -> Vec<(Key, Offset)> {
+/// The offsets that a service of another node reports in time.
+async fn ask_leader(
+    node: &NodeHandle,
+    service: &'static str,
+    leader: NodeId,
+    keys: &[Key],
+) -> Vec<(Key, Offset)> {
     let mut found = Vec::new();
     if leader == node.node_id {
         return found;
@@ -183,11 +205,11 @@ async fn ask_leader(node: &NodeHandle, leader: NodeId, keys: &[Key]) -> Vec<(Key
     let deadline = node.clock.monotonic() + TIMEOUT;
     for keys in keys.chunks(PARTITIONS_PER_CALL) {
         let left = deadline.saturating_sub(node.clock.monotonic());
-        let call = odeon_mesh::call(&*node.mesh, leader, SERVICE, keys, left, MAX_MESSAGE_BYTES);
+        let call = odeon_mesh::call(&*node.mesh, leader, service, keys, left, MAX_MESSAGE_BYTES);
         let offsets: Vec<Option<Offset>> = match call.await {
             Ok(offsets) => offsets,
             Err(error) => {
-                tracing::debug!(%error, leader, "request for high watermarks failed");
+                tracing::debug!(%error, leader, service, "request for offsets failed");
                 break;
             }
         };
@@ -202,6 +224,7 @@ impl Lags {
         &mut self,
         group: &GroupProgress,
         image: &MetadataImage,
+        log_start: impl Fn(TopicId, PartitionId) -> Option<Offset>,
         high_watermark: impl Fn(TopicId, PartitionId) -> Option<Offset>,
     ) {
         let mut topics = Vec::new();
@@ -209,7 +232,7 @@ impl Lags {
             let Some(topic) = image.topic(name) else {
                 continue;
             };
-            let (mut committed, mut lag) = (0_u64, Some(0_u64));
+            let (mut committed, mut lag, mut deleted) = (0_u64, Some(0_u64), Some(0_u64));
             // A client may commit any number. Kafka's tools treat a negative one as no offset.
             let offsets = offsets.iter().filter(|(partition, offset)| {
                 *offset >= 0 && topic.partition(*partition).is_some()
@@ -219,12 +242,16 @@ impl Lags {
                 committed = committed.saturating_add(offset.unsigned_abs());
                 let end = high_watermark(topic.id, partition);
                 self.unknown_partitions += usize::from(end.is_none());
-                let behind = end.map(|end| end.saturating_sub(offset).max(0).unsigned_abs());
-                lag = lag.zip(behind).map(|(lag, more)| lag.saturating_add(more));
+                let add = |sum: Option<u64>, bound: Option<Offset>| {
+                    Some(sum?.saturating_add(bound?.saturating_sub(offset).max(0).unsigned_abs()))
+                };
+                lag = add(lag, end);
+                deleted = add(deleted, log_start(topic.id, partition));
             }
             topics.push(TopicLag {
                 topic: Arc::clone(name),
                 committed,
+                deleted_unread: deleted,
                 lag: lag.filter(|_| count > 0),
                 uncommitted_partitions: topic.partitions.len().saturating_sub(count),
             });
