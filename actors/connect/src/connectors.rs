@@ -9,6 +9,7 @@ mod datagen;
 mod file_source;
 mod file_stream_sink;
 mod file_stream_source;
+mod json;
 mod lines;
 mod output;
 mod parser;

@@ -108,3 +108,27 @@ async fn a_file_source_names_the_file_that_it_waits_for() {
         bench.api.until_task(&name, is_waiting).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_topic_and_a_missing_newline_are_named_until_they_appear() {
+    let bench = Bench::start(Node::builder()).await;
+    let sink = json!({"connector.class": "FileStreamSink", "topics": "late", "file": "out.txt"});
+    bench.api.put("out", sink).await;
+    let waiting = "waiting for the topic late, which does not exist";
+    bench.api.until_task("out", |task: &Value| task["progress"] == waiting).await;
+
+    std::fs::write(bench.path("in.txt"), "one\ntwo").unwrap();
+    let source = json!({"connector.class": "FileStreamSource", "file": "in.txt", "topic": "late"});
+    bench.api.put("in", source).await;
+    bench
+        .api
+        .until_task("in", |task: &Value| task["progress"].to_string().contains("newline"))
+        .await;
+    let mut file = std::fs::File::options().append(true).open(bench.path("in.txt")).unwrap();
+    std::io::Write::write_all(&mut file, b"\n").unwrap();
+    bench
+        .api
+        .until_task("in", |task: &Value| task["records"] == 2 && task["progress"].is_null())
+        .await;
+    bench.api.until_task("out", |task: &Value| task["progress"].is_null()).await;
+}

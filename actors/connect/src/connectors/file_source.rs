@@ -153,8 +153,30 @@ impl Source for FileSource {
 }
 
 impl FileSource {
-    /// Names the CSV files that wait although they are idle.
+    /// Names the files that have been unchanged for `time`, and whose last line or JSON value is held back.
+    fn unfinished(&self, time: Duration) -> impl Iterator<Item = String> {
+        let waiting = self.files.iter().filter(move |file| {
+            file.stalled.is_some()
+                && file.unread() > 0
+                && file.time_since(file.stamp.modified, self.scanned_at) >= time
+        });
+        waiting.filter_map(|file| {
+            let name = followed::display(&file.path, &self.access);
+            match self.parser.format {
+                Format::Csv(_) => None,
+                Format::Json => Some(format!("waiting for the closing bracket of {name:?}")),
+                _ => Some(format!(
+                    "waiting for the newline of the last line of {name:?}; complete.after.ms sends it without one"
+                )),
+            }
+        })
+    }
+
+    /// Names the CSV and JSON files that wait although they are idle.
     pub(super) fn problems(&self) -> Vec<String> {
+        if matches!(self.parser.format, Format::Json) {
+            return self.unfinished(REPORT_WRITER_AFTER).collect();
+        }
         let Format::Csv(options) = &self.parser.format else { return Vec::new() };
         let knows_header = options.header_line.is_some()
             || !options.columns.is_empty()
@@ -272,13 +294,6 @@ impl FileSource {
             } else if !is_last && size < self.parser.window() {
                 size = self.parser.window();
             } else if !output.is_full() {
-                if end == End::Idle && !matches!(self.parser.format, Format::Csv(_)) {
-                    tracing::info!(
-                        file = name,
-                        "the file's last line is unfinished and waits for its newline; \
-                         set complete.after.ms to send it without one"
-                    );
-                }
                 file.stalled = Some(end);
                 break;
             }

@@ -16,6 +16,9 @@ use super::parser::{self, CHUNK_BYTES, Cursor, End, Format, Parser};
 use crate::access::Access;
 use crate::api::{ConnectError, Position, Result, Source, SourceBatch, TaskContext};
 
+const UNFINISHED_LINE: &str = "waiting for the newline of the file's last line; append one, or use FileSource with \
+    complete.after.ms";
+
 /// Sends each line of one file as a string, and follows the file as it grows. For files that are rotated, use
 /// `FileSource`.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -120,12 +123,12 @@ impl Source for FileStreamSource {
         let before = (self.cursor.position, self.fingerprint);
         let Some(file) = self.file.take().map_or_else(|| self.open_file(), |it| Ok(Some(it)))?
         else {
-            self.report_missing(true);
+            self.report_wait(true, false);
             return Ok(SourceBatch::new());
         };
         // The successor is examined first: once it has data, the writer has finished the open file.
         let successor = fs::metadata(self.task.access().absolute(&self.name));
-        self.report_missing(matches!(&successor, Err(it) if it.kind() == ErrorKind::NotFound));
+        let is_missing = matches!(&successor, Err(it) if it.kind() == ErrorKind::NotFound);
         let metadata = file.metadata()?;
         let is_replaced = successor.is_ok_and(|it| {
             it.len() > 0 && (it.dev(), it.ino()) != (metadata.dev(), metadata.ino())
@@ -155,6 +158,7 @@ impl Source for FileStreamSource {
             }
             self.file = Some(file);
         }
+        self.report_wait(is_missing, self.stalled_at == Some(length));
         let lossy = std::mem::take(&mut self.output.lossy_lines);
         if lossy > 0 && self.task.count_event("lines with invalid bytes", lossy) == lossy {
             tracing::warn!(
@@ -173,9 +177,10 @@ impl Source for FileStreamSource {
 }
 
 impl FileStreamSource {
-    fn report_missing(&self, is_missing: bool) {
+    fn report_wait(&self, is_missing: bool, is_unfinished: bool) {
         let path = is_missing.then(|| self.task.access().absolute(&self.name));
         let text = path.map(|path| format!("waiting for the file {}", path.display()));
+        let text = text.or_else(|| is_unfinished.then(|| UNFINISHED_LINE.to_owned()));
         self.task.set_progress(text.unwrap_or_default());
     }
 

@@ -90,7 +90,7 @@ impl Lines<'_> {
         Some(Line { text: start..end, next: end + units * unit })
     }
 
-    fn unit_at(&self, at: usize) -> Option<u16> {
+    pub(super) fn unit_at(&self, at: usize) -> Option<u16> {
         if self.unit() == 1 {
             return self.chunk.get(at).map(|byte| u16::from(*byte));
         }

@@ -6,6 +6,7 @@ use odeon_connect_data::{ConfigError, Data, Value};
 use serde::{Deserialize, Serialize};
 
 use super::csv::{self, Layout};
+use super::json;
 use super::lines::{self, Line, Lines};
 use super::output::Output;
 
@@ -40,6 +41,8 @@ pub(super) enum Format {
     /// Lines in which invalid bytes become U+FFFD, as in Kafka.
     LossyLines,
     Jsonl,
+    /// The elements of a JSON array.
+    Json,
     Csv(csv::Options),
 }
 
@@ -74,6 +77,9 @@ pub(super) struct Cursor {
     pub(super) unterminated: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) csv: Option<Layout>,
+    /// Set while the position is inside an overlong JSON value, which has been rejected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) json: Option<json::Nesting>,
 }
 
 /// What a format makes of the text that starts at a line.
@@ -114,9 +120,25 @@ impl Parser {
         end: End,
         output: &mut Output,
     ) -> Result<(), String> {
-        let Some((mut lines, mut at)) = self.begin(name, cursor, chunk, end)? else {
-            return Ok(());
-        };
+        match self.begin(name, cursor, chunk, end)? {
+            Some(text) if matches!(self.format, Format::Json) => {
+                json::parse(name, cursor, text, self.max_line_bytes, output)?;
+            }
+            Some(text) => self.parse_lines(name, cursor, text, end, output),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn parse_lines(
+        &self,
+        name: &str,
+        cursor: &mut Cursor,
+        (mut lines, mut at): (Lines<'_>, usize),
+        end: End,
+        output: &mut Output,
+    ) {
+        let chunk = lines.chunk;
         let (could_guess, mut lossy_lines) = (lines.may_guess, 0);
         let mut rows = match (&self.format, &cursor.csv) {
             (Format::Csv(options), Some(layout)) => {
@@ -203,7 +225,6 @@ impl Parser {
         }
         output.lossy_lines += lossy_lines;
         cursor.position += at as u64;
-        Ok(())
     }
 
     /// Reads the byte order mark and the CSV header, if they are still to come. Returns the lines and where the first
@@ -220,7 +241,9 @@ impl Parser {
         let mut shown = label.and_then(|it| Encoding::for_label(it.as_bytes()));
         let mut line = cursor.line;
         if cursor.position == 0 {
-            if chunk.len() < 4 && end == End::Open && !chunk.ends_with(b"\n") {
+            let has_line =
+                chunk.ends_with(b"\n") || (chunk.contains(&b'\n') && !chunk.contains(&0));
+            if chunk.len() < 4 && end == End::Open && !has_line {
                 return Ok(None);
             }
             let sniffed = lines::sniff(chunk)?;
@@ -234,7 +257,7 @@ impl Parser {
             chunk,
             encoding: shown.or(self.encoding).unwrap_or(UTF_8),
             is_complete: end == End::Complete
-                || (end == End::Idle && !matches!(self.format, Format::Lines | Format::LossyLines)),
+                || (end == End::Idle && matches!(self.format, Format::Jsonl | Format::Csv(_))),
             may_guess: is_csv && shown.is_none() && self.encoding.is_none(),
             has_guessed: false,
         };
@@ -257,7 +280,9 @@ impl Parser {
             Format::Jsonl if text.trim().is_empty() => Ok(None),
             Format::Jsonl => match Value::from_json(text.as_bytes()) {
                 Ok(value) => Ok(Some(value.into())),
-                Err(error) => Err(format!("{error}; format=jsonl expects one value a line")),
+                Err(error) => Err(format!(
+                    "{error}; format=jsonl expects one value a line, and format=json an array"
+                )),
             },
             _ => Ok(Some(Data::from(text))),
         });

@@ -4,6 +4,7 @@ mod csv_detection;
 mod file_source;
 mod file_stream;
 mod formats;
+mod json;
 mod rotation_model;
 mod singer;
 

@@ -24,6 +24,8 @@ pub(super) struct Subscription {
     verified: Option<BTreeSet<TopicPartition>>,
     /// Whether the last check found a difference. Metadata may lag, so only a second one counts.
     is_suspect: bool,
+    /// What the task's progress last said about missing topics.
+    waiting: String,
     pub(super) next_check: Duration,
 }
 
@@ -37,6 +39,11 @@ impl Subscription {
     ) -> Result<bool, ClientError> {
         self.next_check = run.now() + RECHECK_INTERVAL;
         let existing = existing(run, config).await?;
+        let waiting = waiting_for(config, &existing);
+        if waiting != self.waiting {
+            run.context.set_progress(&waiting);
+            self.waiting = waiting;
+        }
         let topics = match config.pattern {
             Some(_) => existing.iter().map(|topic| topic.name.to_string()).collect(),
             None => config.keys.topics.clone(),
@@ -68,6 +75,21 @@ impl Subscription {
             self.next_check = run.now() + interval;
         }
         Ok(false)
+    }
+}
+
+/// Names the topics that the sink lacks, which may be misspelt. The text is empty if there are none.
+fn waiting_for(config: &SinkConfig, existing: &[Arc<Topic>]) -> String {
+    if config.pattern.is_some() && existing.is_empty() {
+        return "waiting for a topic that matches topics.regex".to_owned();
+    }
+    let found: BTreeSet<&str> = existing.iter().map(|topic| &*topic.name).collect();
+    let names = config.keys.topics.iter().map(String::as_str);
+    let missing: Vec<_> = names.filter(|name| !found.contains(name)).collect();
+    match missing[..] {
+        [] => String::new(),
+        [name] => format!("waiting for the topic {name}, which does not exist"),
+        _ => format!("waiting for topics that do not exist: {}", missing.join(", ")),
     }
 }
 

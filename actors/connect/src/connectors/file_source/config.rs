@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::connectors::csv;
 use crate::connectors::parser::{self, Parser};
 
-/// Reads lines, JSON Lines or CSV from the files that match globs, and follows them as they grow and are rotated.
-/// Delivery is exactly-once.
+/// Reads lines, JSON Lines, JSON arrays or CSV from the files that match globs, and follows them as they grow and are
+/// rotated. Delivery is exactly-once.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct FileSourceConfig {
     /// The files to read: globs with `*`, `?`, `[a-z]` and `**`, within `odeon.connect.file.dirs`. A relative glob
@@ -18,8 +18,8 @@ pub(crate) struct FileSourceConfig {
     pub(super) path: Vec<String>,
     /// The topic to write to.
     pub(super) topic: String,
-    /// What a record is: a line as a string (`lines`), a line as a JSON value (`jsonl`), or a row as a struct of
-    /// strings (`csv`).
+    /// What a record is: a line as a string (`lines`), a line as a JSON value (`jsonl`), an element of a JSON array
+    /// (`json`), or a row as a struct of strings (`csv`).
     #[serde(default)]
     format: Format,
     /// The record's key: null (`none`), the file's name (`name`), or its path (`path`). Both are those from before
@@ -32,7 +32,7 @@ pub(crate) struct FileSourceConfig {
     /// The encoding of files without a byte order mark, such as `windows-1251`. The default is UTF-8; a CSV file that
     /// is not UTF-8 is read as Windows-1252.
     encoding: Option<String>,
-    /// The longest line or CSV row, in bytes. A longer one is rejected, and follows `errors.tolerance`.
+    /// The longest line, JSON element or CSV row, in bytes. A longer one is rejected, and follows `errors.tolerance`.
     #[serde(default = "parser::default_max_line_bytes")]
     #[schemars(range(min = 1, max = 16_777_216))]
     max_line_bytes: u32,
@@ -78,6 +78,7 @@ enum Format {
     #[default]
     Lines,
     Jsonl,
+    Json,
     Csv,
 }
 
@@ -138,12 +139,18 @@ impl FileSourceConfig {
             }
             (Format::Lines, None) => parser::Format::Lines,
             (Format::Jsonl, None) => parser::Format::Jsonl,
+            (Format::Json, None) => parser::Format::Json,
         };
-        Ok(Parser {
-            format,
-            encoding: parser::encoding(self.encoding.as_deref())?,
-            max_line_bytes: self.max_line_bytes as usize,
-        })
+        let encoding = parser::encoding(self.encoding.as_deref())?;
+        // In Shift JIS and its like, the second byte of a character may look like a backslash.
+        if self.format == Format::Json
+            && encoding.is_some_and(|it| !it.is_single_byte() && !it.name().starts_with("UTF"))
+        {
+            let message =
+                "format=json needs UTF-8, UTF-16 or an encoding with one byte a character";
+            return Err(ConfigError::new("encoding", message));
+        }
+        Ok(Parser { format, encoding, max_line_bytes: self.max_line_bytes as usize })
     }
 
     fn csv_options(&self) -> Result<csv::Options, ConfigError> {

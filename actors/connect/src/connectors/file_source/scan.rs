@@ -31,7 +31,8 @@ impl FileSource {
             self.scanned_at = Now::of(&self.clock);
             let listing = self.list()?;
             examined = listing.examined;
-            self.task.set_progress(self.progress(&listing));
+            let unfinished = self.unfinished(super::IDLE_AFTER).next();
+            self.task.set_progress(unfinished.unwrap_or_else(|| self.progress(&listing)));
             if self.listing.as_ref() == Some(&listing) || !self.reconcile(listing)? {
                 self.queue_families();
                 break;

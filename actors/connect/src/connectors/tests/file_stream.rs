@@ -42,6 +42,13 @@ fn source_waits_for_its_file_and_resumes_at_a_byte_position() {
 }
 
 #[test]
+fn source_sends_the_first_line_of_a_three_byte_file() {
+    let mut fixture = Fixture::new();
+    fixture.append("in.txt", "a\nb");
+    assert_eq!(fixture.drain(&mut source(&fixture)), ["a"]);
+}
+
+#[test]
 fn source_resumes_in_a_utf16_file() {
     let mut fixture = Fixture::new();
     fixture.append("in.txt", b"\xff\xfea\0\n\0");
