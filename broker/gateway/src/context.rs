@@ -47,6 +47,8 @@ pub struct GatewayState {
     pub registry: odeon_registry::Registry,
     /// The user's actors, for health checks.
     pub user_actors: OnceLock<Box<dyn UserActors>>,
+    /// The URL of the node's Connect REST API, with the address that it is bound to.
+    pub connect_url: OnceLock<String>,
     /// The audit log.
     pub audit: Arc<AuditLog>,
     /// The clients' quota usage and throttle times.
@@ -85,7 +87,8 @@ pub struct GatewayState {
 
 #[rustfmt::skip]
 odeon_kernel::thread_safe!(GatewayState {
-    node, authorizer, tls, acls, registry, user_actors, audit, quotas, metrics, telemetry, logins, warnings,
+    node, authorizer, tls, acls, registry, user_actors, connect_url, audit, quotas, metrics, telemetry, logins,
+    warnings,
     topic_creation, large_requests, fetch_sessions, share_sessions, shares, peer_links, budget, responses, offload,
     pace, request_log,
 });

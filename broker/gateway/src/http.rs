@@ -52,6 +52,10 @@ impl Channel {
     }
 }
 
+/// A tagged field that is empty in a DescribeCluster request. In the responding broker's entry of the response, it
+/// holds the URL of that node's Connect REST API, if it has one.
+pub const CONNECT_URL_TAG: u32 = 20_295;
+
 /// A connection to a port that uses TLS.
 #[expect(missing_debug_implementations, reason = "the halves of a stream have none")]
 pub struct Accepted {

@@ -7,7 +7,7 @@
 //! | 2 | fenced brokers on request (KIP-1073) |
 //!
 //! Deviations: only controllers that are voters are listed. A request with the tagged field [`tags::RESTARTS`] also
-//! gets the restarts of this broker's actors.
+//! gets the restarts of this broker's actors, and one with [`CONNECT_URL_TAG`] the address of its Connect worker.
 
 use std::ops::RangeInclusive;
 
@@ -21,6 +21,7 @@ use super::{lookup, metadata};
 use crate::apis::ListenerRole;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
+use crate::http::CONNECT_URL_TAG;
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=2;
@@ -90,8 +91,6 @@ fn controllers(
 
 fn brokers(context: &RequestContext, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     let image = context.node().image.get();
-    let asks_restarts =
-        request.unknown_tagged_fields.iter().any(|field| field.tag == tags::RESTARTS);
     let brokers = image
         .brokers()
         .filter(|broker| request.include_fenced_brokers || !broker.fenced)
@@ -100,17 +99,18 @@ fn brokers(context: &RequestContext, request: &DescribeClusterRequest) -> Descri
             let found = lookup::endpoint(&image, broker_id, &context.peer.listener);
             let (host, port, rack) = found?;
             let is_fenced = broker.fenced;
-            let tells_restarts = asks_restarts && broker_id == context.node().node_id;
+            let is_own = broker_id == context.node().node_id;
             Some(DescribeClusterBroker {
                 broker_id,
                 host,
                 port,
                 rack,
                 is_fenced,
-                unknown_tagged_fields: tells_restarts
-                    .then(|| restarts(context))
-                    .into_iter()
-                    .collect(),
+                unknown_tagged_fields: if is_own {
+                    own_fields(context, request)
+                } else {
+                    Vec::new()
+                },
             })
         })
         .collect();
@@ -126,6 +126,14 @@ fn brokers(context: &RequestContext, request: &DescribeClusterRequest) -> Descri
         unknown_tagged_fields: super::identity::fields(context, &request.unknown_tagged_fields),
         ..Default::default()
     }
+}
+
+/// The requested tagged fields of this broker's own entry.
+fn own_fields(context: &RequestContext, request: &DescribeClusterRequest) -> Vec<RawTaggedField> {
+    let requests = |tag| request.unknown_tagged_fields.iter().any(|field| field.tag == tag);
+    let url = context.gateway.connect_url.get().filter(|_| requests(CONNECT_URL_TAG));
+    let url = url.map(|url| RawTaggedField { tag: CONNECT_URL_TAG, value: url.clone().into() });
+    requests(tags::RESTARTS).then(|| restarts(context)).into_iter().chain(url).collect()
 }
 
 /// How often this node's actors were restarted.

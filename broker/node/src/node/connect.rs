@@ -132,6 +132,11 @@ impl NodeWorker {
             node_alive,
             runtime: Handle::current(),
         };
+        if let Some(address) = address {
+            let uses_tls = HttpSettings::read(&node.config).uses_tls(address.ip());
+            let scheme = if uses_tls { "https" } else { "http" };
+            gateway.connect_url.get_or_init(|| format!("{scheme}://{address}"));
+        }
         Self {
             worker: Worker::new(
                 prepared.config,

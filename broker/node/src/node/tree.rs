@@ -217,6 +217,7 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
         registry: odeon_registry::Registry::new(node.clone()),
         shares: odeon_actors::share_partition::SharePartitions::new(node.share_context()),
         share_sessions: Default::default(),
+        connect_url: Default::default(),
         user_actors: Default::default(),
         node,
         tls: parts.tls.clone(),
