@@ -88,6 +88,18 @@ scenario("a topic lists its consumers, which are sorted by their lag in it", asy
   await see(page, "lag 120");
 });
 
+scenario("records that were deleted unread are marked, and one topic's offsets are deleted", async (page) => {
+  await cluster.cli("topic delete-records returns --before 101 --execute");
+  await page.goto("/groups/a");
+  await see(row(page, "returns"), "100 deleted unread");
+  await see(page, "oldest unread");
+  await click(page, "Delete offsets");
+  await submit(page, "Delete", { "Offsets in": "returns" });
+  await see(page, "Deleted the offsets in returns.");
+  await page.goto("/groups/a");
+  await see(page, "lag 25");
+});
+
 scenario("a queue is marked in the list, and its start offset is reset", async (page) => {
   await cluster.cli("topic create jobs --partitions 1");
   await cluster.cli("produce jobs", "job\n".repeat(30));

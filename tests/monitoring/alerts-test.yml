@@ -59,6 +59,8 @@ tests:
         values: 0+1x130
       - series: 'odeon_group_lag_records{job="odeon", instance="a", group="billing", topic="orders"}'
         values: 20000+10x130
+      - series: 'odeon_group_deleted_unread_records{job="odeon", instance="a", group="billing", topic="orders"}'
+        values: 763+0x130
       - series: 'odeon_group_committed_offsets{job="odeon", instance="a", group="billing", topic="orders"}'
         values: 5+0x130
       - series: 'odeon_group_members{job="odeon", instance="a", group="billing"}'
@@ -122,6 +124,7 @@ tests:
           - {labels: '{alertname="OdeonServerErrors"}', value: 1}
           - {labels: '{alertname="OdeonConsumerGroupStalled"}', value: 1}
           - {labels: '{alertname="OdeonConsumerLagGrowing"}', value: 1}
+          - {labels: '{alertname="OdeonRecordsDeletedUnread"}', value: 1}
           - {labels: '{alertname="OdeonConnectorTasksNotRunning"}', value: 1}
           - {labels: '{alertname="OdeonMirrorStalled"}', value: 1}
           - {labels: '{alertname="OdeonLoginFailures"}', value: 1}
@@ -192,6 +195,8 @@ tests:
         values: 1+0x130
       - series: 'odeon_group_lag_records{job="odeon", instance="a", group="billing", topic="orders"}'
         values: 12+0x130
+      - series: 'odeon_group_deleted_unread_records{job="odeon", instance="a", group="billing", topic="orders"}'
+        values: 0+0x129 5
       - series: 'odeon_group_committed_offsets{job="odeon", instance="a", group="billing", topic="orders"}'
         values: 5+0x130
       - series: 'odeon_group_members{job="odeon", instance="a", group="billing"}'

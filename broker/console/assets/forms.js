@@ -48,6 +48,13 @@ const HANDLERS = {
     location.reload();
   },
 
+  async "delete-offsets"(fields) {
+    const [url, topic] = [fields.form.dataset.url ?? "", fields.text("topic")];
+    await send("DELETE", `${url}${url.includes("?") ? "&" : "?"}topic=${encodeURIComponent(topic)}`);
+    // A group without offsets may disappear.
+    return finish(`Deleted the offsets in ${topic}.`, "/groups");
+  },
+
   async "create-topic"(fields) {
     const name = fields.text("name").trim();
     const chosen = ["cleanup.policy", "retention.ms"].map((key) => [key, fields.optional(key)]);

@@ -60,7 +60,8 @@ export async function resetOffsets(fields) {
   const plan = await fields.send({ ...request, dry_run: isPreview });
   if (!isPreview) return finish("Reset the offsets.");
   const isPossible = plan.active_members === 0;
-  showPreview(fields.form, isPossible ? JSON.stringify(request) : "", ...describe(plan.changes));
+  const warnings = plan.warnings.map((/** @type {string} */ text) => create("p", "notice warn", `Warning: ${text}.`));
+  showPreview(fields.form, isPossible ? JSON.stringify(request) : "", ...warnings, ...describe(plan.changes));
   if (!isPossible) throw new Error("The group has active members. Stop its consumers to apply this reset.");
 }
 

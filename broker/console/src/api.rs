@@ -70,6 +70,7 @@ pub(crate) struct Api {
     bodies: Bodies,
     node_history: Mutex<cluster::NodeHistory>,
     history: Mutex<history::History>,
+    record_times: crate::groups::RecordTimes,
 }
 
 impl Api {
@@ -93,6 +94,7 @@ impl Api {
             bodies: Bodies::default(),
             node_history: Mutex::default(),
             history: Mutex::default(),
+            record_times: Default::default(),
         })
     }
 

@@ -39,6 +39,8 @@ mod agent;
 mod api;
 mod bodies;
 mod connect_rest;
+#[doc(hidden)]
+pub mod groups;
 mod guard;
 mod kill;
 mod link;

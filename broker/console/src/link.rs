@@ -156,6 +156,7 @@ impl Link {
                 DescribeUserScramCredentialsRequest, AlterUserScramCredentialsRequest
             ]
             node => [
+                OffsetDeleteRequest, DeleteShareGroupOffsetsRequest,
                 ShareGroupDescribeRequest, DescribeShareGroupOffsetsRequest, AlterShareGroupOffsetsRequest,
                 ApiVersionsRequest, ProduceRequest, ListOffsetsRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
                 DescribeGroupsRequest, ConsumerGroupDescribeRequest, DeleteGroupsRequest, OffsetFetchRequest,

@@ -200,6 +200,13 @@ groups:
         annotations:
           summary: "The group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.topic }} and falling further."
           runbook: docs/alerts.md#odeonconsumerlaggrowing
+      - alert: OdeonRecordsDeletedUnread
+        expr: max by (job, group, topic) (odeon_group_deleted_unread_records) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} records of {{ $labels.topic }} were deleted before the group {{ $labels.group }} read them."
+          runbook: docs/alerts.md#odeonrecordsdeletedunread
       - alert: OdeonConnectorTasksNotRunning
         expr: sum by (job, connector) (odeon_connector_tasks{state=~"failed|unassigned"}) > 0
         for: 5m

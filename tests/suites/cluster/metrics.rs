@@ -145,6 +145,7 @@ fn lag_includes_partitions_that_the_coordinator_has_no_replica_of() {
         let lag = format!("odeon_group_lag_records{labels}");
         expect(&cluster, &lag, 7.0).await;
         expect(&cluster, &format!("odeon_group_committed_offsets{labels}"), 103.0).await;
+        expect(&cluster, &format!("odeon_group_deleted_unread_records{labels}"), 0.0).await;
 
         let other = cluster.ids().find(|id| *id != coordinator).unwrap();
         cluster.kill(other);

@@ -92,7 +92,11 @@ fn status_of(code: ErrorCode) -> u16 {
     match code {
         TopicAuthorizationFailed | GroupAuthorizationFailed | ClusterAuthorizationFailed => 403,
         UnknownTopicOrPartition | UnknownTopicId | GroupIdNotFound | ResourceNotFound => 404,
-        TopicAlreadyExists | NonEmptyGroup | UnknownMemberId | SecurityDisabled => 409,
+        TopicAlreadyExists
+        | NonEmptyGroup
+        | GroupSubscribedToTopic
+        | UnknownMemberId
+        | SecurityDisabled => 409,
         MessageTooLarge | RecordListTooLarge => 413,
         ThrottlingQuotaExceeded => 429,
         UnknownServerError => 500,

@@ -1,12 +1,11 @@
 //! Groups of every kind, their lag, and resetting their offsets.
-//!
-//! A lag is never too low: a sum is unknown if the lag of one of its partitions is.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
-use odeon_client::{DescribedGroup, GroupMember, OffsetTarget, TopicPartition};
+use odeon_client::{GroupMember, OffsetTarget, TopicPartition};
 use odeon_gateway::{Operation, Resource};
 use odeon_model::{ErrorCode, PartitionId};
 use odeon_protocol::messages::ListGroupsRequest;
@@ -14,10 +13,11 @@ use odeon_protocol::messages::list_groups_response::ListedGroup;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::offsets::{END, Leaders, Offsets, START};
+use super::offsets::Leaders;
 use super::records::Place;
 use super::target::{MAX_ITEMS, Paging, lag_order};
 use super::{ApiError, Call, Outcome, history, queues, routes, topics};
+use crate::groups::{Group, Logs, review_reset};
 use crate::order;
 
 const LIST_GROUPS_VERSION: i16 = 5;
@@ -25,26 +25,14 @@ const LIST_GROUPS_VERSION: i16 = 5;
 const CONCURRENT_GROUPS: usize = 25;
 /// The most groups that are sorted by lag, or searched for the consumers of a topic.
 const MAX_COMPARED_GROUPS: usize = 10_000;
-
-struct Group {
-    described: DescribedGroup,
-    /// The partitions that are committed or assigned, with their committed offsets.
-    offsets: BTreeMap<TopicPartition, Option<i64>>,
-    /// A share group finishes records in any order, so only its coordinator knows the lag.
-    share_lags: Option<BTreeMap<TopicPartition, u64>>,
-}
+/// How long a request may spend on finding the ages of unread records.
+const AGES_TIME: Duration = Duration::from_secs(1);
 
 impl Group {
     async fn load(call: &Call, id: &str) -> Result<Self, ApiError> {
-        let admin = call.admin().await?;
-        let status = call.check(Box::pin(admin.group_status(id)).await)?;
-        let described = status.group;
-        let assigned = described.members.iter().flat_map(|one| &one.assignment);
-        let mut offsets: BTreeMap<_, _> = assigned.map(|one| (one.clone(), None)).collect();
+        let status = call.check(Box::pin(call.admin().await?.group_status(id)).await)?;
         // A member's assignment can name topics that the caller may not see.
-        offsets.retain(|one, _| call.may(Operation::Describe, Resource::topic(&one.topic)));
-        offsets.extend(status.offsets);
-        Ok(Self { described, offsets, share_lags: status.share_lags })
+        Ok(Self::new(status, |topic| call.may(Operation::Describe, Resource::topic(topic))))
     }
 
     fn partitions(&self) -> Vec<TopicPartition> {
@@ -59,56 +47,42 @@ impl Group {
         topics.sort_by(|a, b| order::topics(a, b));
         topics
     }
-
-    /// Without a committed offset, a consumer may be anywhere in a partition, so only an empty one has a known lag.
-    fn lag(&self, partition: &TopicPartition, bounds: &Bounds) -> Option<u64> {
-        let end = bounds.ends.get(partition)?;
-        match self.offsets.get(partition)? {
-            Some(committed) => match &self.share_lags {
-                Some(lags) => lags.get(partition).copied(),
-                None => Some(end.saturating_sub(*committed).max(0).unsigned_abs()),
-            },
-            None => (bounds.starts.get(partition)? == end).then_some(0),
-        }
-    }
-
-    /// The sum over those of `partitions` that the caller may see. Unknown if there are none.
-    fn total_lag(
-        &self,
-        partitions: &mut dyn Iterator<Item = &TopicPartition>,
-        bounds: &Bounds,
-    ) -> Option<u64> {
-        let visible = partitions.filter(|one| self.offsets.contains_key(*one));
-        let lags = visible.map(|one| self.lag(one, bounds));
-        lags.reduce(|sum, lag| sum?.checked_add(lag?))?
-    }
 }
 
-/// The offsets that the lag of some groups depends on.
-struct Bounds {
-    /// Only of the partitions for which a group has not committed.
-    starts: Offsets,
-    ends: Offsets,
-}
-
-impl Bounds {
+impl Logs {
     async fn of(call: &Call, groups: &[&Group]) -> Result<Self, ApiError> {
-        let offsets = groups.iter().flat_map(|group| &group.offsets);
+        let mut offsets = groups.iter().flat_map(|group| &group.offsets);
         let all: BTreeSet<_> = offsets.clone().map(|(one, _)| one).collect();
-        let uncommitted = offsets.filter_map(|(one, offset)| offset.is_none().then_some(one));
         let mut topics: Vec<&str> = all.iter().map(|one| &*one.topic).collect();
         topics.dedup();
         let client = call.client().await?;
         call.check(Box::pin(client.admin().describe_topics(&topics)).await)?;
-        let [uncommitted, all] = [uncommitted.collect(), all]
-            .map(|set| Leaders::of(&client.cluster(), set.into_iter().cloned().collect()));
-        let starts = uncommitted.offsets(call, START, false).await;
-        let ends = all.offsets(call, END, false).await;
-        if starts.iter().any(|(one, start)| ends.get(one) > Some(start)) {
+        let leaders = Leaders::of(&client.cluster(), all.into_iter().cloned().collect());
+        let mut logs = Self::default();
+        (logs.starts, logs.ends) = leaders.bounds(call, false).await;
+        if offsets
+            .any(|(one, offset)| offset.is_none() && logs.ends.get(one) > logs.starts.get(one))
+        {
             let message = "a group's lag is unknown until it commits an offset in each assigned partition with records";
             call.warn(message.to_owned());
         }
-        Ok(Self { starts, ends })
+        Ok(logs)
+    }
+
+    async fn add_ages(&mut self, call: &Call, groups: &[&Group]) -> Result<(), ApiError> {
+        if !call.is_background {
+            let mut offsets: Vec<_> =
+                groups.iter().flat_map(|group| group.next_offsets(self)).collect();
+            offsets.retain(|(one, _)| call.may(Operation::Read, Resource::topic(&one.topic)));
+            Box::pin(call.api.record_times.find_ages(
+                call.client().await?,
+                offsets,
+                self,
+                AGES_TIME,
+            ))
+            .await;
+        }
+        Ok(())
     }
 }
 
@@ -136,6 +110,7 @@ async fn summaries(
     call: &Call,
     listed: &[ListedGroup],
     topic: Option<&str>,
+    with_ages: bool,
 ) -> Result<Vec<Value>, ApiError> {
     let groups: Vec<Option<Group>> = futures_util::stream::iter(listed)
         .map(|one| Box::pin(Group::load(call, &one.group_id)))
@@ -147,11 +122,15 @@ async fn summaries(
         })
         .collect()
         .await;
-    let bounds = Bounds::of(call, &Vec::from_iter(groups.iter().flatten())).await?;
+    let loaded = Vec::from_iter(groups.iter().flatten());
+    let mut logs = Logs::of(call, &loaded).await?;
+    if with_ages {
+        logs.add_ages(call, &loaded).await?;
+    }
     let shown = listed.iter().zip(&groups).filter(|(_, group)| topic.is_none() || group.is_some());
     let items = shown.map(|(listed, group)| {
         let group = group.as_ref();
-        let lag = group.and_then(|group| group.total_lag(&mut group.offsets.keys(), &bounds));
+        let lag = group.map(|group| group.total(group.offsets.keys(), &logs)).unwrap_or_default();
         json!({
             "id": listed.group_id,
             "state": listed.group_state,
@@ -159,7 +138,9 @@ async fn summaries(
             "protocol_type": listed.protocol_type,
             "members": group.map(|group| group.described.members.len()),
             "topics": group.map(Group::topics).unwrap_or_default(),
-            "lag": lag,
+            "lag": lag.records,
+            "deleted_unread": lag.deleted,
+            "oldest_unread_age_ms": lag.age_ms,
         })
     });
     Ok(items.collect())
@@ -172,15 +153,21 @@ pub(super) async fn list(call: &Call) -> Outcome {
         call.topic(name).await?;
     }
     let (listed, needs_all) = (find(call, &paging).await?, by_lag || topic.is_some());
-    let mut items = Vec::new();
+    // Ages cost reads, so of many compared groups, only those on the page get them.
+    let (mut items, defers_ages) = (Vec::new(), needs_all && listed.len() > CONCURRENT_GROUPS);
     for chunk in paging.candidates(&listed, needs_all, MAX_COMPARED_GROUPS)?.chunks(MAX_ITEMS) {
-        items.extend(summaries(call, chunk, topic).await?);
+        items.extend(summaries(call, chunk, topic, !defers_ages).await?);
     }
     if by_lag {
         items.sort_by_key(|item| lag_order(item["lag"].as_u64()));
     }
     if needs_all {
         items = paging.select(&items).to_vec();
+    }
+    if defers_ages {
+        let by_id: BTreeMap<_, _> = listed.iter().map(|one| (one.group_id.as_str(), one)).collect();
+        let shown = items.iter().filter_map(|item| by_id.get(item["id"].as_str()?).copied());
+        items = summaries(call, &Vec::from_iter(shown.cloned()), topic, true).await?;
     }
     for item in &items {
         if let (None, Some(id)) = (topic, item["id"].as_str()) {
@@ -192,7 +179,8 @@ pub(super) async fn list(call: &Call) -> Outcome {
 
 pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
     let group = Group::load(call, id).await?;
-    let bounds = Bounds::of(call, &[&group]).await?;
+    let mut logs = Logs::of(call, &[&group]).await?;
+    logs.add_ages(call, &[&group]).await?;
     let member = |member: &GroupMember| {
         let mut assignment = member.assignment.clone();
         assignment.sort_by(order::partitions);
@@ -208,7 +196,7 @@ pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
             "partitions": member.assignment.len(),
             "lag": match member.assignment.is_empty() {
                 true => Some(0),
-                false => group.total_lag(&mut member.assignment.iter(), &bounds),
+                false => group.total(&member.assignment, &logs).records,
             },
             "assignment": assignment.collect::<Value>(),
         })
@@ -217,18 +205,20 @@ pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
     members.sort_by(|a, b| order::natural(&a.client_id, &b.client_id));
     let partitions = group.partitions();
     let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|partitions| {
-        let lag = group.total_lag(&mut partitions.iter(), &bounds);
+        let lag = group.total(partitions, &logs).records;
         json!({"topic": partitions[0].topic, "partitions": partitions.len(), "lag": lag})
     });
-    let lag = group.total_lag(&mut group.offsets.keys(), &bounds);
-    let points = history::record(call, "groups", id, lag, None);
+    let lag = group.total(group.offsets.keys(), &logs);
+    let points = history::record(call, "groups", id, lag.records, None);
     history::watch(call, "groups", id);
     let mut json = json!({
         "id": id,
         "share": group.share_lags.is_some(),
         "state": group.described.state,
         "assignor": group.described.assignor,
-        "lag": lag,
+        "lag": lag.records,
+        "deleted_unread": lag.deleted,
+        "oldest_unread_age_ms": lag.age_ms,
         "allowed": call.allowed(Resource::group(id)),
         "members": members.into_iter().map(member).collect::<Value>(),
         "topics": topics.collect::<Value>(),
@@ -253,11 +243,14 @@ pub(super) async fn offsets(call: &Call, id: &str) -> Outcome {
         let shown: BTreeSet<_> = paging.select(&matching).iter().collect();
         group.offsets.retain(|one, _| shown.contains(one));
     }
-    let bounds = Bounds::of(call, &[&group]).await?;
+    let mut logs = Logs::of(call, &[&group]).await?;
     if by_lag {
-        matching.sort_by_cached_key(|one| lag_order(group.lag(one, &bounds)));
+        matching.sort_by_cached_key(|one| lag_order(group.lag(one, &logs).records));
     }
     let shown = paging.select(&matching);
+    let on_page: BTreeSet<_> = shown.iter().collect();
+    group.offsets.retain(|one, _| on_page.contains(one));
+    logs.add_ages(call, &[&group]).await?;
     let in_flight = match group.share_lags {
         Some(_) => Box::pin(queues::in_flight(call, id, shown.to_vec())).await?,
         None => BTreeMap::new(),
@@ -269,14 +262,17 @@ pub(super) async fn offsets(call: &Call, id: &str) -> Outcome {
         }
     }
     let items = shown.iter().map(|partition| {
-        let readers = owners.get(partition);
+        let (readers, lag) = (owners.get(partition), group.lag(partition, &logs));
         let owner = readers.and_then(|readers| readers.last());
         json!({
             "topic": partition.topic,
             "partition": partition.partition,
             "offset": group.offsets[partition],
-            "end_offset": bounds.ends.get(partition),
-            "lag": group.lag(partition, &bounds),
+            "start_offset": logs.starts.get(partition),
+            "end_offset": logs.ends.get(partition),
+            "lag": lag.records,
+            "deleted_unread": lag.deleted,
+            "oldest_unread_age_ms": lag.age_ms,
             "in_flight": in_flight.get(partition),
             "members": readers.map_or(0, Vec::len),
             "member_id": owner.map(|member| &member.member_id),
@@ -289,6 +285,16 @@ pub(super) async fn offsets(call: &Call, id: &str) -> Outcome {
 pub(super) async fn delete(call: &Call, id: &str) -> Outcome {
     call.check(Box::pin(call.admin().await?.delete_group(id)).await)?;
     history::forget(call, "groups", id);
+    Ok(json!({}))
+}
+
+pub(super) async fn delete_offsets(call: &Call, id: &str) -> Outcome {
+    let topic = call.target.text("topic").ok_or_else(|| ApiError::invalid("name a topic"))?;
+    let group = Group::load(call, id).await?;
+    if group.partitions_of(topic).is_empty() {
+        return Err(ApiError::new(404, format!("the group has no offsets in the topic {topic}")));
+    }
+    call.check(group.delete_offsets(&call.admin().await?, topic).await)?;
     Ok(json!({}))
 }
 
@@ -354,6 +360,7 @@ pub(super) async fn reset(call: &Call, id: &str) -> Outcome {
     if plan.changes.is_empty() {
         return Err(ApiError::new(404, "the group has no committed offsets; name a topic"));
     }
+    let warning = review_reset(&plan, target).map_err(ApiError::invalid)?;
     if !reset.dry_run {
         if plan.active_members > 0 {
             let message = "the group has active members; stop its consumers first";
@@ -376,6 +383,7 @@ pub(super) async fn reset(call: &Call, id: &str) -> Outcome {
     Ok(json!({
         "applied": !reset.dry_run,
         "active_members": plan.active_members,
+        "warnings": warning.as_slice(),
         "changes": changes.collect::<Value>(),
     }))
 }

@@ -92,6 +92,7 @@ fn find<'a>(
         ("GET", ["groups", id]) => ("", groups::describe(call, id).boxed_local()),
         ("DELETE", ["groups", id]) => ("", groups::delete(call, id).boxed_local()),
         ("GET", ["groups", id, "offsets"]) => (SORTED_LIST, groups::offsets(call, id).boxed_local()),
+        ("DELETE", ["groups", id, "offsets"]) => ("topic", groups::delete_offsets(call, id).boxed_local()),
         ("POST", ["groups", id, "reset"]) => ("", groups::reset(call, id).boxed_local()),
 
         ("GET", ["connectors"]) => (SORTED_LIST, connectors::list(call).boxed_local()),

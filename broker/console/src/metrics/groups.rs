@@ -56,7 +56,9 @@ pub(super) fn write(out: &mut Exposition, lags: Lags, limit: usize) -> usize {
             let lag: Option<f64> = topics.iter().map(|one| Some(one.lag? as f64)).sum();
             let committed: f64 = topics.iter().map(|one| one.committed as f64).sum();
             let uncommitted: usize = topics.iter().map(|one| one.uncommitted_partitions).sum();
-            rows.push(([&**label, topic], lag, committed, uncommitted));
+            let deleted: Option<f64> =
+                topics.iter().map(|one| Some(one.deleted_unread? as f64)).sum();
+            rows.push(([&**label, topic], lag, deleted, committed, uncommitted));
         }
     }
     out.gauges(
@@ -66,10 +68,16 @@ pub(super) fn write(out: &mut Exposition, lags: Lags, limit: usize) -> usize {
         (rows.iter()).filter_map(|(labels, lag, ..)| Some((*labels, (*lag)?))),
     );
     out.gauges(
+        "odeon_group_deleted_unread_records",
+        "The part of a group's lag that retention or DeleteRecords has removed. It is 0 again once the group moves on.",
+        ["group", "topic"],
+        (rows.iter()).filter_map(|(labels, _, deleted, ..)| Some((*labels, (*deleted)?))),
+    );
+    out.gauges(
         "odeon_group_committed_offsets",
         "A group's committed offsets, summed over a topic's partitions. It grows while the group makes progress.",
         ["group", "topic"],
-        (rows.iter()).map(|(labels, _, committed, _)| (*labels, *committed)),
+        (rows.iter()).map(|(labels, .., committed, _)| (*labels, *committed)),
     );
     out.gauges(
         "odeon_group_uncommitted_partitions",

@@ -20,6 +20,7 @@ fn changes() -> Vec<(&'static str, &'static str, Value)> {
         ("PATCH", "/topics/orders/configs", json!({"configs": {"retention.ms": 1}})),
         ("POST", "/topics/orders/records", json!({"records": [{}]})),
         ("DELETE", "/groups/billing", Value::Null),
+        ("DELETE", "/groups/billing/offsets?topic=orders", Value::Null),
         ("POST", "/groups/billing/reset", json!({"to": "end"})),
         ("POST", "/connectors", json!({"name": "c", "config": sink})),
         ("PATCH", "/connectors/c", json!({"config": {}})),
@@ -99,6 +100,17 @@ async fn a_user_has_the_rights_and_quotas_of_kafka_clients_on_every_node() {
         bob.post("/topics/orders/records", to(partition, 1)).await;
     }
     assert_eq!(bob.status("GET", "/topics/orders/records", Value::Null).await, 403);
+    let see = json!({"principal": "bob", "operation": "describe", "resource_type": "group", "name": "billing"});
+    admin.post("/acls", json!({"acls": [see]})).await;
+    // The times that the console remembers from another user's request stay hidden.
+    until("the age is known", async || {
+        admin.get("/groups/billing").await["oldest_unread_age_ms"].is_u64()
+    })
+    .await;
+    assert_eq!(
+        bob.until("/groups/billing", "/lag", json!(3)).await["oldest_unread_age_ms"],
+        Value::Null
+    );
     until("the denial is audited", async || {
         let is_denial = |line: &str| {
             ["User:bob", "denied", "odeon-console"].iter().all(|one| line.contains(one))

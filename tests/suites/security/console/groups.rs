@@ -117,3 +117,39 @@ async fn a_queue_shows_its_unfinished_records_as_lag_and_is_reset() {
     assert_eq!(api.status("GET", "/groups/workers", Value::Null).await, 404);
     stop(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_age_is_that_of_the_first_record_that_was_neither_read_nor_deleted() {
+    const DAY_MS: i64 = 86_400_000;
+    let (nodes, apis) = cluster(Node::builder()).await;
+    let (api, client) = (&apis[0], nodes[0].client().await.unwrap());
+    api.create_topic("orders", 1).await;
+    let now_ms = client.config().clock.now_ms();
+    let records = [4, 3, 2, 1].map(|days| json!({"timestamp_ms": now_ms - days * DAY_MS}));
+    api.post("/topics/orders/records", json!({"records": records})).await;
+    api.post("/groups/g/reset", json!({"to": 1, "topic": "orders"})).await;
+    for (start, deleted, days) in [(1, 0, 3), (3, 2, 1), (4, 3, 0)] {
+        let before = [(odeon_client::TopicPartition::new("orders", 0), start)].into();
+        client.admin().delete_records(&before).await.unwrap();
+        api.until("/groups", "/items/0/deleted_unread", json!(deleted)).await;
+        let age_ms = in_time(async {
+            loop {
+                if let Some(age_ms) = api.get("/groups/g").await["oldest_unread_age_ms"].as_i64() {
+                    break age_ms;
+                }
+            }
+        });
+        assert_eq!(age_ms.await / DAY_MS, days);
+    }
+    let mut metrics = String::new();
+    for node in &nodes {
+        metrics += &node.metrics().await;
+    }
+    assert!(
+        metrics.contains("odeon_group_deleted_unread_records{group=\"g\",topic=\"orders\"} 3\n")
+    );
+    assert_eq!(api.status("POST", "/groups/g/reset", json!({"to": now_ms})).await, 400);
+    api.ok("DELETE", "/groups/g/offsets?topic=orders", Value::Null).await;
+    assert_eq!(api.status("DELETE", "/groups/g/offsets?topic=orders", Value::Null).await, 404);
+    stop(nodes).await;
+}
