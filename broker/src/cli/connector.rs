@@ -10,6 +10,7 @@ use super::{Failure, output, text_file};
 
 pub(super) mod api;
 mod create;
+mod discovery;
 pub(super) mod show;
 
 use api::{Api, ApiArgs, path};

@@ -96,6 +96,13 @@ async fn text_flows_from_a_file_through_a_topic_into_a_file_and_resumes_after_a_
     append(&input, "Grüße\nПривет\n");
     let node = Process::start(dir.path(), NODE);
     assert_eq!(node.connector(READER), "created connector reader\n1 task is running\n");
+    let found = output_of(Command::new(binary()).args([
+        "connector",
+        "list",
+        "-b",
+        node.address("bootstrap"),
+    ]));
+    assert!(String::from_utf8_lossy(&found.stdout).contains("reader"), "{found:?}");
     let sink = dir.path().join("sink.properties");
     append(
         &sink,
@@ -103,7 +110,7 @@ async fn text_flows_from_a_file_through_a_topic_into_a_file_and_resumes_after_a_
     );
     let created = node.connector(&["create", "--file", sink.to_str().unwrap()]);
     assert!(
-        created.ends_with("warning: my.password is not a known key and has no effect\n"),
+        created.contains("warning: my.password is not a known key and has no effect\n"),
         "{created}"
     );
     until_file_is(output.clone(), "Grüße\nПривет\n").await;

@@ -1,6 +1,6 @@
 //! A blocking client of Connect's REST API.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -8,8 +8,9 @@ use odeon_formats::client::Transport;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use super::discovery;
 use crate::cli::Failure;
-use crate::cli::connection::{ConfigFileArgs, Service};
+use crate::cli::connection::{ConfigFileArgs, Service, Settings};
 use crate::cli::http_client::RestClient;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:8083";
@@ -19,9 +20,18 @@ const DEFAULT_URL: &str = "http://127.0.0.1:8083";
 #[allow(rustdoc::bare_urls, reason = "the comments are the text of --help")]
 pub(in crate::cli) struct WorkerArgs {
     /// The REST API of any worker. A node prints its address when it is ready [default: ODEON_CONNECT_URL, the
-    /// profile's odeon.connect.url, or http://127.0.0.1:8083].
+    /// profile's odeon.connect.url or a worker of its cluster, or http://127.0.0.1:8083].
     #[arg(long, short = 'u', value_name = "URL")]
     url: Option<String>,
+    /// Use a worker of the Odeon cluster with these brokers.
+    #[arg(
+        long,
+        alias = "bootstrap-server",
+        short = 'b',
+        value_name = "HOST:PORT,...",
+        conflicts_with = "url"
+    )]
+    bootstrap: Option<String>,
     /// A file with a `user:password` line, for a worker that requires credentials.
     #[arg(long, value_name = "FILE")]
     credentials: Option<PathBuf>,
@@ -58,11 +68,48 @@ impl Api {
         args: &WorkerArgs,
         timeout: Duration,
     ) -> Result<Self, Failure> {
-        let settings = args.file.settings(Service::Connect, args.url.as_deref())?;
+        let of_brokers = || args.file.settings(Service::Kafka, args.bootstrap.as_deref());
+        if args.bootstrap.is_some() {
+            return Self::of_cluster(&of_brokers()?, args.credentials.as_deref(), timeout);
+        }
+        let settings = match args.file.settings(Service::Connect, args.url.as_deref()) {
+            // A profile may have only the brokers' addresses.
+            Err(failure) if args.url.is_none() && args.file.command_config.is_none() => {
+                let settings = of_brokers().ok().filter(|it| {
+                    it.profile.is_some() && !it.properties.contains_key(Service::Connect.key())
+                });
+                return Self::of_cluster(
+                    &settings.ok_or(failure)?,
+                    args.credentials.as_deref(),
+                    timeout,
+                );
+            }
+            settings => settings?,
+        };
         let url = settings.address().unwrap_or(DEFAULT_URL);
         let rest =
             RestClient::new(url, &settings.properties, args.credentials.as_deref(), timeout)?;
         Ok(Self { rest, timeout })
+    }
+
+    /// Finds a worker through the brokers in `settings`.
+    pub(in crate::cli) fn of_cluster(
+        settings: &Settings,
+        credentials: Option<&Path>,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let finding = Box::pin(discovery::find(settings.client.clone(), timeout));
+        let (url, cluster_id) = tokio::runtime::Handle::current().block_on(finding)?;
+        let api = Self {
+            rest: RestClient::new(&url, &settings.properties, credentials, timeout)?,
+            timeout,
+        };
+        // Behind a tunnel or a container's port mapping, the address may belong to something else.
+        if api.get("/")?["kafka_cluster_id"] != cluster_id {
+            let message = format!("the worker at {url} does not belong to cluster {cluster_id}");
+            return Err(Failure::new(message).hint(discovery::HINT));
+        }
+        Ok(api)
     }
 
     pub(in crate::cli) fn get(&self, route: &str) -> Result<Value, Failure> {

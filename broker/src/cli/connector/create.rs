@@ -198,6 +198,10 @@ fn wait_for_tasks(api: &Api, name: &str) -> Result<Option<usize>, Failure> {
         let all_run = count > 0 && items(&status["tasks"]).all(|task| task["state"] == "RUNNING");
         stable = if all_run { stable + 1 } else { 0 };
         if stable == STABLE_POLLS {
+            // A task that waits for a misspelt topic or file is running too.
+            if let Some(task) = items(&status["tasks"]).find(|task| task["progress"].is_string()) {
+                output::note(&format!("task {}: {}", task["id"], text(&task["progress"])));
+            }
             return Ok(Some(count));
         }
         std::thread::sleep(POLL_INTERVAL);
