@@ -188,7 +188,10 @@ fn set(store: &Store, args: &SetArgs) -> Result<(), Failure> {
 fn check(properties: &ConfigMap) -> Result<(), Failure> {
     let has = |key: &str| properties.contains_key(key);
     match properties.get(Service::Kafka.key()) {
-        Some(servers) if !servers.contains("${") => drop(parse_addresses(servers)?),
+        Some(servers) if !servers.contains("${") => {
+            let addresses = servers.split(',').filter_map(|server| server.rsplit("://").next());
+            parse_addresses(&Vec::from_iter(addresses).join(","))?;
+        }
         None if !has(Service::Connect.key()) && !has(Service::Registry.key()) => {
             return Err(Failure::usage("the profile has no address").hint("Add --bootstrap."));
         }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use odeon_client::ClientConfig;
+use odeon_client::{ClientConfig, parse_addresses};
 use odeon_model::config::ConfigMap;
 use odeon_model::parse_properties;
 
@@ -224,6 +224,14 @@ impl Settings {
                 .hint(format!("Add it with `odeon profile set {name} --set {key}=ADDRESS`.")));
         }
 
+        let key = Service::Kafka.key();
+        remove_listener_names(&mut properties).map_err(|error| {
+            Failure::usage(format!(
+                "{}: {}",
+                sources.get(key).unwrap_or(&origin),
+                resolved.mask(&error)
+            ))
+        })?;
         let (client, mut ignored) = ClientConfig::from_properties(&properties)
             .map_err(|error| invalid(&resolved.mask(&error)))?;
         for used in [service, Service::Registry] {
@@ -234,6 +242,36 @@ impl Settings {
         }
         Ok(Self { properties, sources, profile, client, service })
     }
+}
+
+/// Removes prefixes such as `PLAINTEXT://` from the brokers' addresses, as Java's client does, and checks the rest.
+/// A prefix that promises TLS or a login must agree with `security.protocol`.
+fn remove_listener_names(properties: &mut ConfigMap) -> Result<(), String> {
+    let key = Service::Kafka.key();
+    let Some(servers) = value(properties, key) else { return Ok(()) };
+    let protocol = value(properties, PROTOCOL).unwrap_or("PLAINTEXT");
+    let mut addresses = Vec::new();
+    for server in servers.split(',') {
+        let (name, address) = server.trim().split_once("://").unwrap_or(("", server));
+        match &*name.to_ascii_uppercase() {
+            "HTTP" | "HTTPS" => {
+                return Err("expected a Kafka listener's HOST:PORT, not an HTTP URL".into());
+            }
+            name @ ("SSL" | "SASL_SSL" | "SASL_PLAINTEXT")
+                if !name.eq_ignore_ascii_case(protocol) =>
+            {
+                return Err(format!(
+                    "the address starts with {name}://, but {PROTOCOL} is {protocol}; set it in a profile or with \
+                     --command-config"
+                ));
+            }
+            _ => addresses.push(address),
+        }
+    }
+    let addresses = addresses.join(",");
+    parse_addresses(&addresses).map_err(|error| error.to_string())?;
+    properties.insert(key.to_owned(), addresses);
+    Ok(())
 }
 
 fn value<'a>(properties: &'a ConfigMap, key: &str) -> Option<&'a str> {
