@@ -50,6 +50,7 @@ mod start;
 mod suggestion;
 mod text_file;
 mod text_stream;
+mod tips;
 mod topic;
 mod transaction;
 mod units;
@@ -156,7 +157,7 @@ enum Command {
     New(new::NewArgs),
     /// Print and verify the files of a partition's log.
     DumpLog(dump_log::DumpLogArgs),
-    /// Print a shell completion script.
+    /// Print a shell completion script. In bash, zsh and fish, it also completes topics and groups.
     Completions(completions::CompletionsArgs),
     /// Create links named kafka-topics, kafka-console-consumer and so on, by which this binary acts as Kafka's scripts.
     InstallScripts(scripts::install::InstallArgs),
@@ -180,7 +181,9 @@ pub fn run_with(plugins: impl IntoIterator<Item = Plugin>) -> ExitCode {
 }
 
 fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
-    Cli::try_parse_from(spellings::translate(words))
+    let words = spellings::translate(words);
+    Cli::try_parse_from(&words)
+        .map_err(|error| tips::add(error, &words))
         .map_err(spellings::without_value_tip)
         .map_err(without_passwords)
 }
@@ -271,7 +274,7 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Secure(command) => secure::run(command),
         Command::New(args) => new::run(&args),
         Command::DumpLog(args) => dump_log::run(&args),
-        Command::Completions(args) => completions::run(&args),
+        Command::Completions(args) => Box::pin(completions::run(&args)).await,
         Command::InstallScripts(args) => scripts::install::run(&args),
         Command::Script(script) => Box::pin(scripts::run(*script)).await,
     }

@@ -17,6 +17,7 @@ use crate::deadlines::{WAIT_LIMIT, wait_with_output};
 mod actors;
 mod administration;
 mod consume_queue;
+mod everyday;
 mod failback;
 mod losses;
 mod mirror;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::produce::{AcksArg, parse_codec};
 use super::signal::Interrupts;
-use super::topic::parse_pair;
+use super::units::parse_setting;
 use super::units::{parse_bytes, parse_duration};
 use super::{ClusterArgs, Failure, output};
 
@@ -59,7 +59,7 @@ pub(super) struct BenchArgs {
     #[arg(long, short = 'r', value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Set a configuration property of the topic. Can be repeated.
-    #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_pair)]
+    #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_setting)]
     configs: Vec<(String, String)>,
     /// Acknowledgements to wait for.
     #[arg(long, value_enum, default_value = "all")]

@@ -9,6 +9,7 @@ use odeon_formats::client::RegistryError;
 
 use super::output;
 use super::printable::printable;
+use super::suggestion::{self, Kind};
 
 /// The message for the user and the exit code.
 #[derive(Debug, Clone)]
@@ -17,13 +18,21 @@ pub(crate) struct Failure {
     /// Further lines of the message.
     details: Vec<String>,
     hint: Option<String>,
+    /// The topics and groups that were not found, and may be misspelt.
+    pub(super) missing: Vec<(Kind, String)>,
     code: u8,
 }
 
 impl Failure {
     /// The operation failed: exit code 1.
     pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), details: Vec::new(), hint: None, code: 1 }
+        Self {
+            message: message.into(),
+            details: Vec::new(),
+            hint: None,
+            missing: Vec::new(),
+            code: 1,
+        }
     }
 
     /// The arguments or settings are invalid: exit code 2.
@@ -48,7 +57,8 @@ impl Failure {
     }
 
     /// Becomes the failure that ends a command with several, and reports the previous one.
-    pub(crate) fn supersede(self, last: &mut Option<Self>) {
+    pub(crate) fn supersede(mut self, last: &mut Option<Self>) {
+        self.missing.extend(last.iter_mut().flat_map(|previous| previous.missing.drain(..)));
         if let Some(previous) = last.replace(self) {
             let _ = previous.report();
         }
@@ -116,8 +126,16 @@ impl fmt::Display for Failure {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
-        let failure = Self::new(error.to_string());
+        let missing = Vec::from_iter(suggestion::missing(&error));
+        let failure = Self { missing, ..Self::new(error.to_string()) };
+        let is_other_protocol = failure.message.ends_with("not a Kafka listener");
         match error {
+            ClientError::Connect { .. } | ClientError::NoBroker { .. } if is_other_protocol => {
+                failure.hint("Use the node's Kafka port (9092 by default), which it prints when it is ready.")
+            }
+            ClientError::Distrusted { reason, .. } if reason.contains("InvalidContentType") => {
+                failure.hint("The port does not use TLS. It may be an HTTP port, or a listener without TLS.")
+            }
             ClientError::InvalidAddress(_) | ClientError::InvalidConfig(_) => {
                 Self { code: 2, ..failure }
             }

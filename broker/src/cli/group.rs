@@ -1,24 +1,26 @@
-//! `odeon group`: list, describe, delete, reset-offsets, config.
+//! `odeon group`: list, describe, delete, reset-offsets, delete-offsets, config.
 
 mod config;
+mod lag;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
-use odeon_client::{Admin, GroupStatus, Isolation, OffsetSpec, OffsetTarget};
-use odeon_model::{ErrorCode, TopicPartition};
+use odeon_client::OffsetTarget;
+use odeon_console::groups::{Group, Lag, Logs, review_reset};
+use odeon_model::TopicPartition;
 use serde_json::{Value, json};
 
 use super::offset_spec::{POSITION_HELP, Position};
 use super::printable::printable;
 use super::selection::{self, PARTITIONS};
 use super::units::parse_duration;
-use super::{ClusterArgs, Failure, output};
+use super::{ClusterArgs, Failure, output, suggestion};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum GroupCommand {
-    /// List consumer, share and streams groups.
+    /// List consumer, share and streams groups, with their lag and the age of their oldest unread record.
     List(ListArgs),
     /// Show a group's members, offsets and lag.
     Describe(DescribeArgs),
@@ -26,6 +28,8 @@ pub(super) enum GroupCommand {
     Delete(DeleteArgs),
     /// Reset a group's offsets. Without --execute, only shows the new offsets.
     ResetOffsets(ResetArgs),
+    /// Delete a group's offsets in some topics. Without --execute, only shows them.
+    DeleteOffsets(DeleteOffsetsArgs),
     /// Show or change a group's settings, such as the lock duration and dead letter topic of a queue.
     Config(config::ConfigArgs),
 }
@@ -92,6 +96,23 @@ pub(super) struct ResetArgs {
     json: bool,
 }
 
+#[derive(Debug, Args)]
+pub(super) struct DeleteOffsetsArgs {
+    /// Id of the group.
+    group: String,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// A topic that no member of the group reads any more. Can be repeated.
+    #[arg(long = "topic", short = 't', value_name = "TOPIC", required = true)]
+    topics: Vec<String>,
+    /// Delete the offsets instead of only showing them.
+    #[arg(long)]
+    execute: bool,
+    /// Print the offsets as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
 fn to_help() -> String {
     format!("The new offset: {POSITION_HELP}")
 }
@@ -102,88 +123,92 @@ pub(super) async fn run(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::Describe(args) => describe(args).await,
         GroupCommand::Delete(args) => delete(args).await,
         GroupCommand::ResetOffsets(args) => reset(args).await,
+        GroupCommand::DeleteOffsets(args) => delete_offsets(args).await,
         GroupCommand::Config(args) => config::run(args).await,
     }
 }
 
 async fn list(args: ListArgs) -> Result<(), Failure> {
-    let groups = args.cluster.connect().await?.admin().list_groups().await?;
+    let client = args.cluster.connect().await?;
+    let groups = client.admin().list_groups().await?;
+    let lags = Box::pin(lag::totals(&client, &groups, &args.cluster)).await;
+    let groups = groups.into_iter().zip(lags);
     if args.json {
-        let groups = groups.iter().map(|one| {
+        let groups = groups.map(|(one, lag)| {
             json!({
                 "group": one.group_id,
                 "protocol_type": one.protocol_type,
                 "state": one.state,
                 "type": one.kind,
+                "lag": lag.records,
+                "deleted_unread": lag.deleted,
+                "oldest_unread_age_ms": lag.age_ms,
             })
         });
         return output::json(&groups.collect());
     }
-    let rows: Vec<_> = groups
-        .into_iter()
-        .map(|one| vec![one.group_id, one.kind, one.state, one.protocol_type])
-        .collect();
-    output::table(&["GROUP", "TYPE", "STATE", "PROTOCOL"], &rows)
+    let rows = groups.map(|(one, lag)| {
+        let protocol = if one.protocol_type.is_empty() { "-".into() } else { one.protocol_type };
+        vec![
+            one.group_id,
+            one.kind,
+            one.state,
+            protocol,
+            lag::records(lag),
+            lag::age(lag) + &lag::deleted(lag),
+        ]
+    });
+    output::table(
+        &["GROUP", "TYPE", "STATE", "PROTOCOL", "LAG", "OLDEST UNREAD"],
+        &rows.collect::<Vec<_>>(),
+    )
 }
 
 /// A group's progress in one partition.
 struct Progress {
     partition: TopicPartition,
     committed: Option<i64>,
+    start: Option<i64>,
     end: Option<i64>,
-    lag: Option<i64>,
+    lag: Lag,
     /// The members that read the partition. Only a share group has several.
     readers: Vec<String>,
 }
 
-async fn progress(admin: &Admin, status: &GroupStatus) -> Result<Vec<Progress>, Failure> {
+fn progress(group: &Group, logs: &Logs) -> Vec<Progress> {
     let mut readers = BTreeMap::<TopicPartition, Vec<String>>::new();
-    for member in &status.group.members {
+    for member in &group.described.members {
         for partition in &member.assignment {
             readers.entry(partition.clone()).or_default().push(member.member_id.clone());
         }
     }
-    let partitions: BTreeSet<_> = status.offsets.keys().chain(readers.keys()).cloned().collect();
-    let mut ends = BTreeMap::new();
-    let topics: BTreeSet<_> = partitions.iter().map(|one| one.topic.clone()).collect();
-    for topic in topics {
-        let of_topic = partitions.iter().filter(|one| one.topic == topic);
-        let wanted = of_topic.map(|one| (one.clone(), OffsetSpec::Latest)).collect();
-        match admin.list_offsets(&wanted, Isolation::default()).await {
-            Ok(found) => ends.extend(found),
-            // Offsets outlive their topic for a while.
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    let progress = partitions.into_iter().map(|partition| {
-        let committed = status.offsets.get(&partition).copied().flatten();
-        let end = ends.get(&partition).copied().flatten().map(|found| found.offset);
-        let lag = match &status.share_lags {
-            Some(lags) => lags.get(&partition).map(|lag| lag.cast_signed()),
-            None => end.zip(committed).map(|(end, committed)| (end - committed).max(0)),
-        };
+    let progress = group.offsets.iter().map(|(partition, committed)| {
+        let lag = group.lag(partition, logs);
         Progress {
-            readers: readers.remove(&partition).unwrap_or_default(),
-            partition,
-            committed,
-            end,
-            lag,
+            partition: partition.clone(),
+            committed: *committed,
+            start: logs.starts.get(partition).copied(),
+            end: logs.ends.get(partition).copied(),
+            lag: Lag { records: committed.and(lag.records), ..lag },
+            readers: readers.remove(partition).unwrap_or_default(),
         }
     });
-    Ok(progress.collect())
+    progress.collect()
 }
 
 async fn describe(args: DescribeArgs) -> Result<(), Failure> {
-    let admin = args.cluster.connect().await?.admin();
-    let status = admin.group_status(&args.group).await?;
-    let (group, progress) = (&status.group, progress(&admin, &status).await?);
+    let client = args.cluster.connect().await?;
+    let admin = client.admin();
+    let status = Group::new(admin.group_status(&args.group).await?, |_| true);
+    let logs = Box::pin(lag::logs_of(&client, &status, args.cluster.node_timeout())).await?;
+    let (group, progress) = (&status.described, progress(&status, &logs));
+    let total = status.total(status.offsets.keys(), &logs);
     let retries = match status.share_lags {
         Some(_) => config::retries(&admin, &args.group).await?,
         None => None,
     };
     if args.json {
-        let mut described = to_json(&status, &progress);
+        let mut described = to_json(&status, total, &progress);
         if let Some((_, span_ms)) = retries {
             described["retry_span_ms"] = span_ms.into();
         }
@@ -200,6 +225,14 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
         "{}: {kind}{}, {members}, assignor {assignor}",
         group.group_id, group.state
     )))?;
+    if !progress.is_empty() {
+        let age = if total.age_ms == Some(0) { "none".to_owned() } else { lag::age(total) };
+        output::line(&format!(
+            "  Total lag: {}{}. Oldest unread record: {age}.",
+            lag::records(total),
+            lag::deleted(total)
+        ))?;
+    }
     if let Some((deliveries, span_ms)) = retries {
         let seconds = span_ms as f64 / 1000.0;
         output::line(&format!(
@@ -230,23 +263,24 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
                 one.partition.partition.to_string(),
                 number(one.committed),
                 number(one.end),
-                number(one.lag),
+                number(one.lag.records.map(u64::cast_signed)),
                 match one.readers.as_slice() {
                     [] => "-".to_owned(),
                     [only] => only.clone(),
                     several => output::count(several.len(), "member"),
                 },
+                lag::age(one.lag) + &lag::deleted(one.lag),
             ]
         })
         .collect();
     if rows.is_empty() {
         return Ok(());
     }
-    output::table(&["  TOPIC", "PARTITION", offset, "END", "LAG", "MEMBER"], &rows)
+    output::table(&["  TOPIC", "PARTITION", offset, "END", "LAG", "MEMBER", "OLDEST UNREAD"], &rows)
 }
 
-fn to_json(status: &GroupStatus, progress: &[Progress]) -> Value {
-    let group = &status.group;
+fn to_json(status: &Group, lag: Lag, progress: &[Progress]) -> Value {
+    let group = &status.described;
     let members = group.members.iter().map(|one| {
         json!({
             "member": one.member_id,
@@ -260,8 +294,11 @@ fn to_json(status: &GroupStatus, progress: &[Progress]) -> Value {
             "topic": &*one.partition.topic,
             "partition": one.partition.partition,
             "offset": one.committed,
+            "start": one.start,
             "end": one.end,
-            "lag": one.lag,
+            "lag": one.lag.records,
+            "deleted_unread": one.lag.deleted,
+            "oldest_unread_age_ms": one.lag.age_ms,
             "member": one.readers.first(),
         })
     });
@@ -270,6 +307,9 @@ fn to_json(status: &GroupStatus, progress: &[Progress]) -> Value {
         "share": status.share_lags.is_some(),
         "state": group.state,
         "assignor": group.assignor,
+        "lag": lag.records,
+        "deleted_unread": lag.deleted,
+        "oldest_unread_age_ms": lag.age_ms,
         "members": members.collect::<Vec<_>>(),
         "offsets": offsets.collect::<Vec<_>>(),
     })
@@ -291,6 +331,35 @@ async fn delete(args: DeleteArgs) -> Result<(), Failure> {
     failure.map_or(Ok(()), Err)
 }
 
+async fn delete_offsets(mut args: DeleteOffsetsArgs) -> Result<(), Failure> {
+    args.topics.sort();
+    args.topics.dedup();
+    let admin = args.cluster.connect().await?.admin();
+    let group = Group::new(admin.group_status(&args.group).await?, |_| true);
+    if let Some(topic) = args.topics.iter().find(|topic| group.partitions_of(topic).is_empty()) {
+        let message = format!("group '{}' has no offsets in topic '{topic}'", args.group);
+        let hint = suggestion::question(topic, group.offsets.keys().map(|one| &*one.topic));
+        return Err(Failure::new(message).hint(hint.unwrap_or_default()));
+    }
+    let (mut failure, mut rows) = (None, Vec::new());
+    for topic in &args.topics {
+        if args.execute
+            && let Err(error) = group.delete_offsets(&admin, topic).await
+        {
+            Failure::from(error).supersede(&mut failure);
+            continue;
+        }
+        rows.extend(group.partitions_of(topic).iter().map(|one| {
+            json!({"topic": topic, "partition": one.partition, "offset": group.offsets[one], "deleted": args.execute})
+        }));
+    }
+    output::objects(args.json, &["topic", "partition", "offset", "deleted"], rows)?;
+    if !args.execute {
+        output::note("Nothing was changed. Add --execute to delete these offsets.");
+    }
+    failure.map_or(Ok(()), Err)
+}
+
 async fn reset(args: ResetArgs) -> Result<(), Failure> {
     let target = match (args.to, args.by_duration) {
         (Some(place), _) => place.target(),
@@ -304,7 +373,19 @@ async fn reset(args: ResetArgs) -> Result<(), Failure> {
     if plan.changes.is_empty() {
         let message =
             format!("group '{}' has no committed offsets; select topics with --topic", args.group);
-        return Err(Failure::usage(message));
+        let hint = suggestion::for_new_group(&admin, &args.group).await;
+        return Err(Failure::usage(message).hint(hint.unwrap_or_default()));
+    }
+    if let Some(warning) = review_reset(&plan, target).map_err(Failure::usage)? {
+        output::note(&format!("warning: {warning}"));
+    }
+    if let Some(place) = args.to {
+        place.note_time();
+    }
+    if plan.changes.iter().all(|one| one.old_offset.is_none())
+        && let Some(text) = suggestion::for_new_group(&admin, &args.group).await
+    {
+        output::note(&format!("warning: the reset creates a group. {text}"));
     }
     if plan.active_members > 0 {
         let members = output::count(plan.active_members, "active member");

@@ -41,6 +41,18 @@ impl Position {
         }
     }
 
+    /// Shows how a time was understood, because one without a zone is in UTC.
+    pub(super) fn note_time(self) {
+        // A later time has a year of five digits, which cannot be formatted.
+        if let Self::Time(time_ms @ 0..253_402_300_800_000) = self {
+            let time = std::time::UNIX_EPOCH + Duration::from_millis(time_ms.unsigned_abs());
+            super::output::note(&format!(
+                "The time is {} (UTC).",
+                humantime::format_rfc3339_millis(time)
+            ));
+        }
+    }
+
     pub(super) fn target(self) -> OffsetTarget {
         match self {
             Self::Beginning => OffsetTarget::Earliest,
@@ -64,7 +76,8 @@ impl std::str::FromStr for Position {
         }
         if let Some(time) = text.strip_prefix('@') {
             let time: Option<i64> = time.parse().ok().filter(|time| *time >= 0);
-            return time.map(Self::Time).ok_or_else(|| wrong(text));
+            let time = time.ok_or_else(|| wrong(text))?;
+            return odeon_console::groups::check_time(time).map(|()| Self::Time(time));
         }
         if let Ok(number) = text.parse::<i64>() {
             return Ok(match number {

@@ -15,12 +15,13 @@ use serde_json::{Value, json};
 
 use super::printable::printable;
 use super::reassignment::{GOAL_INTERRUPTED, Mover, min_insync};
-use super::units::parse_bytes;
+use super::units::{parse_bytes, parse_setting};
 use super::{ClusterArgs, Failure, interruptible, interruptible_with, output};
 
 mod adopt;
 mod delete_records;
 mod describe;
+mod differences;
 mod redrive;
 mod restore;
 
@@ -59,10 +60,10 @@ pub(super) struct CreateArgs {
     /// Number of replicas of each partition [default: the broker's default.replication.factor].
     #[arg(long, short = 'r', value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// Set a topic configuration property, such as retention.ms=-1. Can be repeated.
-    #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_pair)]
+    /// Set a topic configuration property, such as retention.ms=7d or retention.bytes=10GiB. Can be repeated.
+    #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_setting)]
     configs: Vec<(String, String)>,
-    /// Do not fail if a topic already exists.
+    /// Do not fail if a topic already exists. It stays as it is, with a warning if it differs from the options.
     #[arg(long)]
     if_not_exists: bool,
     /// Check that the topics can be created, without creating them.
@@ -92,7 +93,7 @@ pub(super) struct AlterArgs {
     name: String,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// New total number of partitions. It must be larger than the current number.
+    /// New total number of partitions. It cannot be less than the current number.
     #[arg(long, short = 'p', value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// New number of replicas of each partition. The command waits until they are in sync, and the cluster continues
@@ -102,8 +103,8 @@ pub(super) struct AlterArgs {
     /// Limit the copying to this many bytes per second into and out of each node, such as 50MiB [default: no limit].
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes, requires = "replication_factor")]
     throttle: Option<u64>,
-    /// Set a topic configuration property. Can be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
+    /// Set a topic configuration property, such as retention.ms=7d. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     set: Vec<(String, String)>,
     /// Reset a topic configuration property to its default. Can be repeated.
     #[arg(long, value_name = "KEY")]
@@ -191,6 +192,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
                 if !args.json {
                     output::line(&format!("{name}: already exists"))?;
                 }
+                Box::pin(differences::warn(&admin, &name, &args)).await;
             }
             Err(error) => Failure::from(error).supersede(&mut failure),
         }
@@ -299,24 +301,39 @@ async fn alter(args: AlterArgs) -> Result<(), Failure> {
             "nothing to change: specify --partitions, --replication-factor, --set or --unset",
         ));
     }
-    let admin: Admin = args.cluster.connect().await?.admin();
+    let client = args.cluster.connect().await?;
+    let admin = client.admin();
     let mut resize = None;
     if let Some(factor) = args.replication_factor {
         let mover = Mover::connect(admin.clone(), &args.cluster).await?;
         Box::pin(mover.validate_factor(factor.into())).await?;
         resize = Some((mover, factor));
     }
+    let mut partitions = args.partitions;
+    if let Some(count) = partitions {
+        let current = Box::pin(client.topic(&args.name, false)).await?.partitions.len();
+        if (count as usize) < current {
+            let message = format!(
+                "topic '{}' has {current} partitions, which cannot be reduced to {count}",
+                args.name
+            );
+            return Err(Failure::new(message).hint("Nothing was changed."));
+        }
+        partitions = partitions.filter(|_| count as usize > current);
+    }
+    let is_changed = !changes.is_empty() || partitions.is_some() || resize.is_some();
     if !changes.is_empty() {
         admin.alter_topic_configs(&args.name, &changes).await?;
     }
-    if let Some(count) = args.partitions {
+    if let Some(count) = partitions {
         admin.create_partitions(&args.name, count).await?;
     }
     if let Some((mover, factor)) = resize {
         result["replication_factor"] = factor.into();
         Box::pin(set_replication_factor(&mover, &args, factor.into())).await?;
     }
-    output::result(args.json, &result, &format!("{}: changed", args.name))
+    let outcome = if is_changed { "changed" } else { "unchanged" };
+    output::result(args.json, &result, &format!("{}: {outcome}", args.name))
 }
 
 async fn delete(args: DeleteArgs) -> Result<(), Failure> {

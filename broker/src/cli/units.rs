@@ -55,6 +55,12 @@ pub(super) fn setting_value(name: &str, value: &str) -> Result<String, String> {
     number.map(|number| number.to_string()).map_err(|error| format!("{name}={value}: {error}"))
 }
 
+/// Parses `KEY=VALUE`, with the units of [`setting_value`].
+pub(super) fn parse_setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = super::topic::parse_pair(text)?;
+    setting_value(&name, &value).map(|value| (name, value))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

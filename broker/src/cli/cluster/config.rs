@@ -11,7 +11,7 @@ use odeon_model::config::{find_broker_or_listener, review_setting};
 use serde_json::{Value, json};
 
 use crate::cli::connection::read_properties;
-use crate::cli::topic::parse_pair;
+use crate::cli::units::parse_setting;
 use crate::cli::{ClusterArgs, Failure, output};
 
 const LOG_LEVEL_HELP: &str = "\
@@ -59,7 +59,7 @@ pub(in crate::cli) struct ListArgs {
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SetArgs {
     /// The settings, such as log.retention.ms=86400000.
-    #[arg(value_name = "KEY=VALUE", value_parser = parse_pair, required_unless_present = "file")]
+    #[arg(value_name = "KEY=VALUE", value_parser = parse_setting, required_unless_present = "file")]
     settings: Vec<(String, String)>,
     /// Read settings from a properties file, which keeps passwords off the command line.
     #[arg(long, short = 'f', value_name = "FILE|-")]

@@ -6,15 +6,15 @@ use odeon_model::ErrorCode;
 use odeon_model::config::GroupConfig;
 use serde_json::json;
 
-use crate::cli::topic::parse_pair;
-use crate::cli::{ClusterArgs, Failure, output};
+use crate::cli::units::parse_setting;
+use crate::cli::{ClusterArgs, Failure, output, suggestion};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ConfigArgs {
     /// Id of the group, which need not exist yet.
     group: String,
     /// Set a property, such as share.auto.offset.reset=earliest. Can be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     set: Vec<(String, String)>,
     /// Reset a property to its default. Can be repeated.
     #[arg(long, value_name = "KEY")]
@@ -31,6 +31,9 @@ pub(in crate::cli) struct ConfigArgs {
 
 pub(super) async fn run(args: ConfigArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
+    if let Some(text) = suggestion::for_new_group(&admin, &args.group).await {
+        output::note(&text);
+    }
     let resource = ConfigResource::Group(args.group.clone());
     let mut changes: Vec<_> = args.unset.into_iter().map(ConfigChange::Unset).collect();
     changes.extend(args.set.into_iter().map(|(key, value)| ConfigChange::Set(key, value)));

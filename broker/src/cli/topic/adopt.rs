@@ -13,7 +13,7 @@ use odeon_kernel::{RealDisk, SharedDisk};
 use odeon_log::{LogError, LogSource};
 use serde_json::json;
 
-use super::parse_pair;
+use super::{parse_pair, parse_setting};
 use crate::cli::signal::Interrupts;
 use crate::cli::{Failure, output, start};
 use crate::internal::{SHARE_STATE_TOPIC, SourceCluster, TopicSettings};
@@ -50,7 +50,7 @@ pub(in crate::cli) struct AdoptArgs {
     #[arg(long = "move")]
     moves: bool,
     /// Set a topic configuration property, such as retention.ms=-1, overriding Kafka's. Can be repeated.
-    #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_pair)]
+    #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_setting)]
     configs: Vec<(String, String)>,
     /// The server.properties of the Kafka broker, for the retention and compaction defaults that it sets.
     #[arg(long, value_name = "FILE")]

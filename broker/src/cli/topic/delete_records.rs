@@ -45,6 +45,7 @@ pub(super) async fn run(args: DeleteRecordsArgs) -> Result<(), Failure> {
         let message = format!("offset {offset} is beyond the end of {partition}, which is {end}");
         return Err(Failure::usage(message).hint("`--before end` deletes all records."));
     }
+    args.before.note_time();
     if args.execute {
         new = admin.delete_records(&new).await?;
     }

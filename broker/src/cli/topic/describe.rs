@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use indicatif::HumanBytes;
 use odeon_client::{ConfigEntry, PartitionStats, Topic};
-use odeon_model::TopicPartition;
+use odeon_model::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
 use super::{factors_of_moving, replication_factor, shown};
@@ -46,13 +46,32 @@ pub(super) async fn run(args: DescribeArgs) -> Result<(), Failure> {
     for (_, result) in results {
         match result {
             Ok(topic) => {
-                let mut configs = admin.topic_configs(&topic.name).await?;
-                // The durability is always shown, because it determines what an acknowledgement guarantees.
-                configs.retain(|one| args.all_configs || one.is_set || one.name == DURABILITY);
+                let mut configs = match admin.topic_configs(&topic.name).await {
+                    Err(error)
+                        if !args.all_configs
+                            && error.code() == Some(ErrorCode::TopicAuthorizationFailed) =>
+                    {
+                        let name = printable(&topic.name);
+                        output::note(&format!(
+                            "warning: the configuration of {name} needs DescribeConfigs"
+                        ));
+                        None
+                    }
+                    configs => Some(configs?),
+                };
+                if let Some(configs) = &mut configs {
+                    // The durability is always shown, because it determines what an acknowledgement guarantees.
+                    configs.retain(|one| args.all_configs || one.is_set || one.name == DURABILITY);
+                }
                 if args.json {
-                    described.push(to_json(&topic, &configs, &stats));
+                    described.push(to_json(&topic, configs.as_deref(), &stats));
                 } else {
-                    print(&topic, replication_factor(&topic, &moving), &configs, &stats)?;
+                    print(
+                        &topic,
+                        replication_factor(&topic, &moving),
+                        &configs.unwrap_or_default(),
+                        &stats,
+                    )?;
                 }
             }
             Err(error) => Failure::from(error).supersede(&mut failure),
@@ -75,7 +94,7 @@ fn size_bytes(stats: &[PartitionStats]) -> Option<u64> {
     stats.iter().map(|one| one.size_bytes).sum()
 }
 
-fn to_json(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Value {
+fn to_json(topic: &Topic, configs: Option<&[ConfigEntry]>, stats: &Stats) -> Value {
     let stats = stats_of(topic, stats);
     let partitions = topic.partitions.iter().zip(&stats).map(|(one, stats)| {
         json!({
@@ -92,14 +111,14 @@ fn to_json(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Value {
             "tiered": stats.tiered,
         })
     });
-    let configs = configs.iter().map(|one| (one.name.clone(), json!(one.value)));
+    let configs = configs.map(|all| all.iter().map(|one| (one.name.clone(), json!(one.value))));
     json!({
         "topic": &*topic.name,
         "id": topic.id.to_string(),
         "internal": topic.internal,
         "size_bytes": size_bytes(&stats),
         "partitions": partitions.collect::<Vec<_>>(),
-        "configs": configs.collect::<serde_json::Map<_, _>>(),
+        "configs": configs.map(serde_json::Map::from_iter),
     })
 }
 

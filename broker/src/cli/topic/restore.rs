@@ -17,7 +17,7 @@ use odeon_model::{ErrorCode, Offset, PartitionId, TopicPartition};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::{parse_pair, shown};
+use super::{parse_setting, shown};
 use crate::cli::printable::printable;
 use crate::cli::{ClusterArgs, Failure, output};
 
@@ -75,7 +75,7 @@ pub(in crate::cli) struct RestoreArgs {
     #[arg(long, short = 'r', value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Set a topic configuration property, overriding the stored one. Can be repeated.
-    #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_pair)]
+    #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_setting)]
     configs: Vec<(String, String)>,
     /// Print the result as JSON.
     #[arg(long)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use odeon_client::{Admin, ErrorCode, OffsetTarget, TopicPartition};
+use odeon_console::groups::review_reset;
 use odeon_model::config::iso_duration_ms;
 
 use super::{GroupsArgs, reset_file};
@@ -162,6 +163,12 @@ pub(super) async fn reset(
                     ));
                 }
             }
+        }
+        // Like Kafka's tool, this only warns.
+        if time.is_none()
+            && let Ok(Some(text)) | Err(text) = review_reset(&plan, target)
+        {
+            output::note(&format!("warning: {}", text.split(';').next().unwrap_or(&text)));
         }
         java::sort_as_map(&mut plan.changes, java::DEFAULT_CAPACITY, |one| {
             java::partition_hash(&one.partition)
