@@ -59,6 +59,12 @@ def records(reader: Reader) -> None:
     reader.run(reader.block("--import"), "^2 records.* sent to sales-copy$")
 
 
+def everyday(reader: Reader) -> None:
+    reader.run(reader.block("topic create"), "retention.ms = 604800000")
+    reader.run(reader.block("group list"), "Total lag: ")
+    reader.run(reader.block("delete-offsets"), r"^invoices +0 +0 +yes")
+
+
 def queues(reader: Reader) -> None:
     reader.follow(reader.block("topic create emails"), '^{"to":"ann@example.com"}$')
     reader.run(reader.block("topic create dlq"))
@@ -175,6 +181,7 @@ PAGES = {
     "concepts.md": lambda reader: reader.run(reader.block("produce hello"), "^it works$"),
     "applications.md": applications,
     "console.md": console,
+    "everyday.md": everyday,
     "troubleshooting.md": "its addresses are examples",
     "records.md": records,
     "queues.md": queues,
