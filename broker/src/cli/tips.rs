@@ -37,7 +37,6 @@ fn tip(command: &str, word: &str) -> Option<&'static str> {
         ("produce", "-t") => "the topic needs no option: `odeon produce TOPIC`",
         ("topic", "-t") => "the topic needs no option, as in `odeon topic describe TOPIC`",
         ("group", "-g") => "the group needs no option, as in `odeon group describe GROUP`",
-        ("produce", "-k") => "use `odeon produce TOPIC --key KEY`, or --key-separator",
         ("consume", "-k" | "-K") => {
             "`odeon consume TOPIC --json` shows the keys, and --key selects one"
         }
