@@ -53,6 +53,18 @@ def console(reader: Reader) -> None:
     reader.run(f"curl -fsSL {address} {address}/topics", "greetings")
 
 
+def records(reader: Reader) -> None:
+    reader.run(reader.block("topic create"))
+    reader.run(reader.block("--field"), '^{"id":7,')
+    reader.run(reader.block("--import"), "^2 records.* sent to sales-copy$")
+
+
+def everyday(reader: Reader) -> None:
+    reader.run(reader.block("topic create"), "retention.ms = 604800000")
+    reader.run(reader.block("group list"), "Total lag: ")
+    reader.run(reader.block("delete-offsets"), r"^invoices +0 +0 +yes")
+
+
 def queues(reader: Reader) -> None:
     reader.follow(reader.block("topic create emails"), '^{"to":"ann@example.com"}$')
     reader.run(reader.block("topic create dlq"))
@@ -169,7 +181,9 @@ PAGES = {
     "concepts.md": lambda reader: reader.run(reader.block("produce hello"), "^it works$"),
     "applications.md": applications,
     "console.md": console,
+    "everyday.md": everyday,
     "troubleshooting.md": "its addresses are examples",
+    "records.md": records,
     "queues.md": queues,
     "registry.md": registry,
     "connect/running.md": connect,
