@@ -2,7 +2,7 @@
 //!
 //! Results go to standard output and everything else to standard error. Exit codes: 0 for success, 1 for a
 //! failure, 2 for an invalid command line or configuration, 130 when interrupted. `cluster health` and `copy` add
-//! 3 and 4, and `mirror status` 3.
+//! 3 and 4, and `mirror status` and `apply` 3.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -13,6 +13,7 @@ use odeon_connect::process::{logging, printable, signal};
 
 mod acl;
 mod actor;
+mod apply;
 mod balancer;
 mod bench;
 mod cluster;
@@ -130,6 +131,10 @@ enum Command {
     /// Create, inspect and control connectors.
     #[command(subcommand)]
     Connector(connector::ConnectorCommand),
+    /// Make topics, users, ACLs, quotas, schemas and connectors match a YAML file. Shows the plan; --execute does it.
+    Apply(apply::ApplyArgs),
+    /// Print a cluster's topics, users, ACLs, quotas, schemas and connectors as a file for `apply`.
+    Export(apply::ExportArgs),
     /// Keep a copy of a PostgreSQL or MySQL database exact, and verify it.
     #[cfg(feature = "sql")]
     #[command(subcommand)]
@@ -254,6 +259,8 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
             let hint = "A running copy continues. Repeat an unfinished `create` or `delete`.";
             interruptible_with(hint, copy::run(command)).await
         }
+        Command::Apply(args) => interruptible_with(apply::RUN_AGAIN, apply::run(args)).await,
+        Command::Export(args) => interruptible(apply::export(args)).await,
         Command::Schema(command) => interruptible(schema::run(command)).await,
         Command::Topic(command) => topic::run(command).await,
         Command::Produce(args) => Box::pin(produce::run(args)).await,

@@ -206,6 +206,7 @@ PAGES = {
     "failback.md": "it needs two clusters; see `xtask mirror drill`",
     "operations.md": operations,
     "profiles.md": "its addresses are examples",
+    "apply.md": "the suite cli::apply runs its commands",
     "monitoring.md": monitoring,
     "tiered-storage.md": tiered_storage,
     "maintenance.md": PROCEDURES,

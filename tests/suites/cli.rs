@@ -16,6 +16,7 @@ use crate::deadlines::{WAIT_LIMIT, wait_with_output};
 
 mod actors;
 mod administration;
+mod apply;
 mod consume_queue;
 mod everyday;
 mod failback;

@@ -208,7 +208,7 @@ async fn create(rule: &RuleArgs, acls: Vec<Acl>) -> Result<(), Failure> {
 }
 
 /// Rejects an ACL that a cluster would store, but that could never match a request.
-fn check_has_effect(acl: &Acl) -> Result<(), Failure> {
+pub(super) fn check_has_effect(acl: &Acl) -> Result<(), Failure> {
     acl.validate().map_err(|error| Failure::usage(error.to_string()))?;
     text::check_applies(acl.operation, acl.resource_type)?;
     let is_wildcard = acl.name == WILDCARD && acl.covers("");

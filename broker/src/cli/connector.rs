@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{Failure, output, text_file};
 
 pub(super) mod api;
-mod create;
+pub(super) mod create;
 mod discovery;
 pub(super) mod show;
 

@@ -11,7 +11,7 @@ use super::topic::parse_pair;
 use super::units::parse_bytes;
 use super::{ClusterArgs, Failure, output};
 
-const NAMES: [&str; 5] = [
+pub(super) const NAMES: [&str; 5] = [
     "producer_byte_rate",
     "consumer_byte_rate",
     "request_percentage",
@@ -32,7 +32,7 @@ Examples:
   odeon quota set --default-ip connection_creation_rate=100";
 
 /// A name for each type of entity, or `None` for the default entity.
-type Entity = BTreeMap<String, Option<String>>;
+pub(super) type Entity = BTreeMap<String, Option<String>>;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum QuotaCommand {
@@ -101,7 +101,7 @@ pub(super) struct UnsetArgs {
     common: ListArgs,
 }
 
-fn parse_quota(text: &str) -> Result<(String, f64), String> {
+pub(super) fn parse_quota(text: &str) -> Result<(String, f64), String> {
     let (name, value) = parse_pair(text)?;
     if !NAMES.contains(&&*name) {
         return Err(format!("unknown quota; expected one of {}", NAMES.join(", ")));

@@ -18,8 +18,8 @@ use super::{Failure, output, text_file};
 
 pub(super) mod records;
 
-const DEFAULT_URL: &str = "http://127.0.0.1:8081";
-const LEVELS: [&str; 7] = [
+pub(super) const DEFAULT_URL: &str = "http://127.0.0.1:8081";
+pub(super) const LEVELS: [&str; 7] = [
     "BACKWARD",
     "BACKWARD_TRANSITIVE",
     "FORWARD",

@@ -67,7 +67,7 @@ pub(super) struct RemoveArgs {
     json: bool,
 }
 
-fn parse_mechanism(text: &str) -> Result<ScramHash, &'static str> {
+pub(super) fn parse_mechanism(text: &str) -> Result<ScramHash, &'static str> {
     ScramHash::from_mechanism(&text.to_ascii_uppercase())
         .ok_or("expected SCRAM-SHA-256 or SCRAM-SHA-512")
 }

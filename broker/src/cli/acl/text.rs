@@ -12,17 +12,17 @@ use crate::cli::Failure;
 
 /// `cluster` or `TYPE:NAME`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct NamedResource {
-    pub(super) kind: AclResourceType,
-    pub(super) name: String,
+pub(in crate::cli) struct NamedResource {
+    pub(in crate::cli) kind: AclResourceType,
+    pub(in crate::cli) name: String,
 }
 
 impl NamedResource {
-    pub(super) fn of(acl: &Acl) -> Self {
+    pub(in crate::cli) fn of(acl: &Acl) -> Self {
         Self { kind: acl.resource_type, name: acl.name.clone() }
     }
 
-    pub(super) fn is_cluster(&self) -> bool {
+    pub(in crate::cli) fn is_cluster(&self) -> bool {
         self.kind == AclResourceType::Cluster
     }
 }
@@ -54,7 +54,7 @@ impl fmt::Display for NamedResource {
 }
 
 /// A principal. Text that does not start with a capitalized type, such as `User:`, is the name of a user.
-pub(super) fn parse_principal(text: &str) -> Result<String, String> {
+pub(in crate::cli) fn parse_principal(text: &str) -> Result<String, String> {
     let is_type = |kind: &str| {
         kind.starts_with(|first: char| first.is_ascii_uppercase())
             && kind.chars().all(|letter| letter.is_ascii_alphabetic())
@@ -71,7 +71,7 @@ pub(super) fn parse_principal(text: &str) -> Result<String, String> {
 }
 
 /// An address as Kafka writes it. Kafka compares hosts as text, and writes all eight groups of an IPv6 address.
-pub(super) fn kafka_host(address: IpAddr) -> String {
+pub(in crate::cli) fn kafka_host(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),

@@ -57,7 +57,7 @@ impl Service {
         }
     }
 
-    const fn variable(self) -> &'static str {
+    pub(in crate::cli) const fn variable(self) -> &'static str {
         match self {
             Self::Kafka => "ODEON_BOOTSTRAP",
             Self::Connect => "ODEON_CONNECT_URL",

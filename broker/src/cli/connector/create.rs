@@ -182,7 +182,7 @@ fn report(api: &Api, args: &ConfigArgs, name: &str, verb: &str) -> Result<(), Fa
 }
 
 /// Returns the number of running tasks, or `None` if the connector is not meant to run.
-fn wait_for_tasks(api: &Api, name: &str) -> Result<Option<usize>, Failure> {
+pub(in crate::cli) fn wait_for_tasks(api: &Api, name: &str) -> Result<Option<usize>, Failure> {
     let hint = "The connector is stored. `odeon connector describe` shows it, and `update` or `delete` changes it.";
     let (clock, mut stable) = (SystemClock::new(), 0);
     while clock.monotonic() < api.timeout {
