@@ -83,7 +83,8 @@ pub(super) struct ExportArgs {
 
 pub(super) async fn run(args: ApplyArgs) -> Result<(), Failure> {
     let desired = file::read(&args.path)?;
-    let mut target = Box::pin(Target::connect(&args.target)).await?;
+    let needs_worker = desired.sections.contains(&Section::Connectors);
+    let mut target = Box::pin(Target::connect(&args.target, needs_worker)).await?;
     target.principal = args.caller.clone().or(target.principal);
     let options = Options { prune: args.prune, reset_passwords: args.reset_passwords };
     let observed = Box::pin(observe::for_plan(&target, &desired)).await?;
@@ -177,7 +178,8 @@ async fn confirm(target: &Target, desired: &State, prune: bool) -> Result<(), Fa
 }
 
 pub(super) async fn export(args: ExportArgs) -> Result<(), Failure> {
-    let target = Box::pin(Target::connect(&args.target)).await?;
+    let needs_worker = args.only.is_empty() || args.only.contains(&Section::Connectors);
+    let target = Box::pin(Target::connect(&args.target, needs_worker)).await?;
     let observed = Box::pin(observe::for_export(&target, &args.only)).await?;
     let (document, notes) = document::of(&observed);
     let comments: Vec<_> =

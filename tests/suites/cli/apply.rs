@@ -54,7 +54,7 @@ impl Secured {
         assert!(output_of(&mut init).status.success());
         let services = format!("--registry 127.0.0.1:{http} --connect 127.0.0.1:{}", http + 1);
         let start = format!("start -c s/node-1/server.properties --console off {services}");
-        let options = format!("--command-config s/admin.properties {services}");
+        let options = format!("--command-config s/admin.properties --registry 127.0.0.1:{http}");
         Self { _node: Running::start(Self::command(&home, &start)), home, options }
     }
 

@@ -51,7 +51,10 @@ pub(super) async fn for_export(target: &Target, only: &[Section]) -> Result<Obse
                 observed.notes.push("schemas are left out; add --registry for them".to_owned());
             }
             Section::Connectors if only.is_empty() && target.worker.is_none() => {
-                observed.notes.push("connectors are left out; add --connect for them".to_owned());
+                observed.notes.push(format!(
+                    "connectors are left out ({}); add --connect for them",
+                    target.discovery_error
+                ));
             }
             _ => {
                 Box::pin(read(target, *section, None, &mut observed)).await.map_err(|failure| {

@@ -137,6 +137,7 @@ pub(in crate::cli) fn read_properties(path: &Path) -> Result<ConfigMap, Failure>
 }
 
 /// The validated settings of a client command. It has no `Debug`, because it holds secrets.
+#[derive(Clone)]
 pub(in crate::cli) struct Settings {
     /// The properties, with their references resolved.
     pub(in crate::cli) properties: ConfigMap,

@@ -13,7 +13,7 @@ use crate::cli::Failure;
 use crate::cli::connection::{ConfigFileArgs, Service, Settings};
 use crate::cli::http_client::RestClient;
 
-pub(in crate::cli) const DEFAULT_URL: &str = "http://127.0.0.1:8083";
+const DEFAULT_URL: &str = "http://127.0.0.1:8083";
 
 /// How to reach a worker.
 #[derive(Debug, Args)]
