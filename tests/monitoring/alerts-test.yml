@@ -60,7 +60,7 @@ tests:
       - series: 'odeon_group_lag_records{job="odeon", instance="a", group="billing", topic="orders"}'
         values: 20000+10x130
       - series: 'odeon_group_deleted_unread_records{job="odeon", instance="a", group="billing", topic="orders"}'
-        values: 763+0x130
+        values: 0+0x119 763 0+0x9
       - series: 'odeon_group_committed_offsets{job="odeon", instance="a", group="billing", topic="orders"}'
         values: 5+0x130
       - series: 'odeon_group_members{job="odeon", instance="a", group="billing"}'
@@ -196,6 +196,8 @@ tests:
       - series: 'odeon_group_lag_records{job="odeon", instance="a", group="billing", topic="orders"}'
         values: 12+0x130
       - series: 'odeon_group_deleted_unread_records{job="odeon", instance="a", group="billing", topic="orders"}'
+        values: 763+0x99 0+0x30
+      - series: 'odeon_group_deleted_unread_records{job="odeon", instance="a", group="app", topic="app-a-repartition"}'
         values: 0+0x129 5
       - series: 'odeon_group_committed_offsets{job="odeon", instance="a", group="billing", topic="orders"}'
         values: 5+0x130

@@ -201,8 +201,11 @@ groups:
           summary: "The group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.topic }} and falling further."
           runbook: docs/alerts.md#odeonconsumerlaggrowing
       - alert: OdeonRecordsDeletedUnread
-        expr: max by (job, group, topic) (odeon_group_deleted_unread_records) > 0
-        for: 2m
+        # Streams deletes repartitioned records right after it commits them, and a scrape can see the deletion first.
+        expr: |
+          max by (job, group, topic) (
+            max_over_time(odeon_group_deleted_unread_records{topic!~".+-repartition"}[15m])
+          ) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} records of {{ $labels.topic }} were deleted before the group {{ $labels.group }} read them."
