@@ -112,7 +112,12 @@ async fn serve(http: HttpRequest, payload: web::Payload, api: web::Data<Api>) ->
         match guard::identify(access, &http).await {
             Ok(caller) => user = Some(User::new(caller.principal, caller.host)),
             Err(rejection) => {
-                let body = Response::error(rejection.status, &rejection.message).body;
+                let mut body = Response::error(rejection.status, &rejection.message).body;
+                // Without TLS, a local client checks that it has the right port before it sends a password.
+                let peer = http.peer_addr().map(|peer| peer.ip().to_canonical());
+                if http.path() == "/" && peer.is_some_and(|peer| peer.is_loopback()) {
+                    body["kafka_cluster_id"] = access.gateway().node.cluster_id.to_string().into();
+                }
                 return guard::respond(access, &rejection, &body);
             }
         }

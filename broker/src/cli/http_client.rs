@@ -140,7 +140,7 @@ pub(super) fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
 }
 
-fn is_loopback(url: &str) -> bool {
+pub(super) fn is_loopback(url: &str) -> bool {
     let uri = url.parse::<ureq::http::Uri>().unwrap_or_default();
     https::is_loopback(uri.host().unwrap_or_default())
 }

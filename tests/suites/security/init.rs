@@ -71,6 +71,8 @@ async fn three_nodes_serve_their_administrator_and_run_connectors_over_sasl_ssl(
         assert!(shell.run(&create).unwrap_err().contains("login is required"));
         shell.run(&format!("{create} --command-config secure/admin.properties")).unwrap();
     }
+    let list = format!("connector list -b {hosts} --command-config secure/admin.properties");
+    assert!(shell.run(&list).unwrap().contains("copy-0"));
     let copied = || nodes.iter().map(|node| node.read("odeon-files/out.txt")).collect::<String>();
     until("each sink has the record", async || copied() == "hello\n".repeat(3)).await;
     let settings = shell.read("admin.librdkafka.conf");
@@ -100,6 +102,15 @@ async fn one_node_denies_an_issued_certificate_until_it_has_rights() {
         .run(&format!("acl allow alice --produce orders --consume orders --group billing {admin}"))
         .unwrap();
     assert_eq!(shell.round_trip(ssl_port, "issued/alice.properties").unwrap(), "hello\nhello\n");
+
+    // These rights do not include DescribeConfigs.
+    let alice = format!("-b 127.0.0.1:{ssl_port} --command-config secure/issued/alice.properties");
+    let described = shell.run(&format!("topic describe orders --json {alice}")).unwrap();
+    let described: serde_json::Value = serde_json::from_str(&described).unwrap();
+    assert_eq!(described[0]["partitions"][0]["leader"], 1);
+    assert_eq!(described[0].get("configs"), Some(&serde_json::Value::Null));
+    let denied = shell.run(&format!("topic describe orders --all-configs {alice}")).unwrap_err();
+    assert!(denied.to_lowercase().contains("authoriz"), "{denied}");
 }
 
 #[tokio::test]

@@ -100,16 +100,32 @@ impl Api {
     ) -> Result<Self, Failure> {
         let finding = Box::pin(discovery::find(settings.client.clone(), timeout));
         let (url, cluster_id) = tokio::runtime::Handle::current().block_on(finding)?;
-        let api = Self {
-            rest: RestClient::new(&url, &settings.properties, credentials, timeout)?,
-            timeout,
+        discovery::check_encryption(&url, settings.client.tls.is_some())?;
+        let rest = RestClient::new(&url, &settings.properties, credentials, timeout)?;
+        Self { rest, timeout }.check_cluster(&cluster_id)
+    }
+
+    /// Behind a tunnel or a container's port mapping, a discovered address may belong to something else. Without TLS,
+    /// it gets the login only after it has named the cluster.
+    fn check_cluster(mut self, cluster_id: &str) -> Result<Self, Failure> {
+        let url = self.rest.url.clone();
+        let root: Value = match self.rest.http.authorization.take_if(|_| url.starts_with("http://"))
+        {
+            Some(login) => {
+                let response = self.rest.request("GET", "/", &[]);
+                let (_, body) =
+                    response.map_err(|error| Failure::new(error).hint(discovery::HINT))?;
+                self.rest.http.authorization = Some(login);
+                serde_json::from_slice(&body).unwrap_or_default()
+            }
+            None => self.get("/")?,
         };
-        // Behind a tunnel or a container's port mapping, the address may belong to something else.
-        if api.get("/")?["kafka_cluster_id"] != cluster_id {
-            let message = format!("the worker at {url} does not belong to cluster {cluster_id}");
+        if root["kafka_cluster_id"] != cluster_id {
+            let message =
+                format!("{url} does not identify itself as a worker of cluster {cluster_id}");
             return Err(Failure::new(message).hint(discovery::HINT));
         }
-        Ok(api)
+        Ok(self)
     }
 
     pub(in crate::cli) fn get(&self, route: &str) -> Result<Value, Failure> {
@@ -147,5 +163,32 @@ impl Api {
             _ => Failure::new(message),
         };
         Err(failure.multiline())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn another_server_at_the_discovered_address_gets_no_login() {
+        let (listener, timeout) =
+            (TcpListener::bind("127.0.0.1:0").unwrap(), Duration::from_secs(60));
+        let url = listener.local_addr().unwrap().to_string();
+        let mut rest = RestClient::new(&url, &Default::default(), None, timeout).unwrap();
+        rest.http.authorization = Some("Basic secret".to_owned());
+        let api = Api { rest, timeout };
+        std::thread::scope(|scope| {
+            let is_rejected = scope.spawn(move || api.check_cluster("ours").is_err());
+            let (mut socket, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&socket).lines().map(Result::unwrap);
+            let head: String = lines.take_while(|line| !line.is_empty()).collect();
+            socket.write_all(b"HTTP/1.1 401 Unauthorized\r\ncontent-length: 0\r\n\r\n").unwrap();
+            assert!(is_rejected.join().unwrap());
+            assert!(head.starts_with("GET / ") && !head.contains("secret"), "{head}");
+        });
     }
 }

@@ -11,6 +11,7 @@ use odeon_gateway::http::CONNECT_URL_TAG;
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::DescribeClusterRequest;
 
+use crate::cli::http_client::is_loopback;
 use crate::cli::{Failure, diagnosis};
 
 pub(super) const HINT: &str = "Name a worker with --url, or with odeon.connect.url in the profile.";
@@ -67,9 +68,26 @@ fn reachable_url(bound: &str, host: &str, is_local: bool) -> Option<String> {
     }
 }
 
+/// Connectors' settings contain passwords, so a user who chose TLS must name a remote worker that lacks it.
+pub(super) fn check_encryption(url: &str, brokers_use_tls: bool) -> Result<(), Failure> {
+    if brokers_use_tls && !url.starts_with("https://") && !is_loopback(url) {
+        let message = format!("the brokers use TLS, but their Connect worker at {url} does not");
+        return Err(Failure::new(message).hint(HINT));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn brokers_with_tls_do_not_lead_to_a_remote_worker_without_it() {
+        assert!(check_encryption("http://a:1", true).is_err());
+        for (url, tls) in [("http://a:1", false), ("https://a:1", true), ("http://[::1]:1", true)] {
+            assert!(check_encryption(url, tls).is_ok(), "{url}");
+        }
+    }
 
     #[test]
     fn the_loopback_address_of_another_machine_is_not_used() {
