@@ -164,7 +164,11 @@ impl FileSource {
             let name = followed::display(&file.path, &self.access);
             match self.parser.format {
                 Format::Csv(_) => None,
-                Format::Json => Some(format!("waiting for the closing bracket of {name:?}")),
+                Format::Json => Some(format!(
+                    "waiting for the end of the value after byte {} of {name:?}; if the file is complete, a closing \
+                     bracket or quote is missing",
+                    file.cursor.position
+                )),
                 _ => Some(format!(
                     "waiting for the newline of the last line of {name:?}; complete.after.ms sends it without one"
                 )),
