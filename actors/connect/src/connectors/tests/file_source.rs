@@ -153,6 +153,15 @@ fn waiting_csv_file_is_a_problem_until_its_remedy_is_set() {
 }
 
 #[test]
+fn json_value_that_does_not_end_is_a_problem_with_its_position() {
+    let mut fixture = Fixture::new();
+    let _writer = idle_file(&fixture, r#"[1,{"a":2,{"a":3}]"#);
+    let mut source = fixture.file_source(&[("format", "json")]);
+    assert_eq!(fixture.drain(&mut source), ["1"]);
+    assert!(source.problems()[0].contains("after byte 2 "));
+}
+
+#[test]
 fn csv_row_that_continues_after_it_was_sent_is_rejected() {
     let (mut fixture, csv) = (Fixture::new(), ("format", "csv"));
     fixture.append("a.log", "a\nx");
