@@ -11,7 +11,7 @@ use odeon_client::{Admin, ClientError, DescribedGroup, GroupStatus, TopicPartiti
 use odeon_model::Offset;
 
 pub use ages::RecordTimes;
-pub use reset::{check_time, review_reset};
+pub use reset::{applied_part, check_time, review_reset};
 
 /// A group of any kind, with its offsets.
 #[derive(Debug)]

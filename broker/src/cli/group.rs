@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use odeon_client::OffsetTarget;
-use odeon_console::groups::{Group, Lag, Logs, review_reset};
+use odeon_console::groups::{Group, Lag, Logs, applied_part, review_reset};
 use odeon_model::TopicPartition;
 use serde_json::{Value, json};
 
@@ -332,6 +332,9 @@ async fn delete(args: DeleteArgs) -> Result<(), Failure> {
 }
 
 async fn delete_offsets(mut args: DeleteOffsetsArgs) -> Result<(), Failure> {
+    if args.topics.iter().any(|topic| topic.contains(':')) {
+        return Err(Failure::usage("delete-offsets takes whole topics, without partitions"));
+    }
     args.topics.sort();
     args.topics.dedup();
     let admin = args.cluster.connect().await?.admin();
@@ -391,8 +394,13 @@ async fn reset(args: ResetArgs) -> Result<(), Failure> {
         let members = output::count(plan.active_members, "active member");
         output::note(&format!("warning: the group has {members}, which must stop before a reset"));
     }
-    if args.execute {
-        admin.apply_offset_reset(&plan).await?;
+    if args.execute
+        && let Err(error) = Box::pin(admin.apply_offset_reset(&plan)).await
+    {
+        if let Some(moved) = applied_part(&admin, &plan).await {
+            output::note(&printable(&moved));
+        }
+        return Err(error.into());
     }
     if args.json {
         let offsets = plan.changes.iter().map(|one| {

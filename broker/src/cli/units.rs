@@ -42,6 +42,9 @@ pub(super) fn setting_value(name: &str, value: &str) -> Result<String, String> {
     let has_unit = text.starts_with(|c: char| c.is_ascii_digit())
         && text.ends_with(|c: char| c.is_ascii_alphabetic());
     let number = match name.rsplit('.').next() {
+        Some("ms") if has_unit && text.ends_with('M') => {
+            Err("the unit M is ambiguous; use m for minutes, or d for days".to_owned())
+        }
         Some("ms") if has_unit => parse_duration(text).and_then(|duration| {
             let is_whole = duration.subsec_nanos().is_multiple_of(1_000_000);
             let millis = i64::try_from(duration.as_millis()).ok().filter(|_| is_whole);

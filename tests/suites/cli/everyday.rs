@@ -41,6 +41,8 @@ fn a_mistyped_name_or_position_gets_a_correction() {
         ("topic describe ordres none", 1, "Did you mean 'orders'"),
         ("topic alter ordres --set retention.ms=1d", 1, "Did you mean 'orders'"),
         ("group delete-offsets billing -t ordres", 1, "Did you mean 'orders'"),
+        ("group delete-offsets billing -t orders:0", 2, "whole topics"),
+        ("topic alter orders --set retention.ms=1M", 2, "m for minutes"),
         ("group describe biling", 1, "Did you mean 'billing'"),
         ("group reset-offsets biling -t orders --to 0", 0, "Did you mean 'billing'"),
         ("group reset-offsets billing --to 101", 0, "beyond the end"),

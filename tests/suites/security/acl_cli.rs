@@ -80,3 +80,12 @@ async fn explain_needs_describe_on_the_cluster_and_whoami_needs_nothing() {
     assert_eq!(ok(&node, "whoami"), "User:ANONYMOUS\n");
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reset_that_is_denied_in_one_topic_names_what_it_moved() {
+    let node = with_acls().set("allow.everyone.if.no.acl.found", "true").start().await;
+    ok(&node, "topic create open closed --partitions 1");
+    ok(&node, "acl add ANONYMOUS describe topic:closed");
+    let (code, text) = run(&node, "group reset-offsets g -t open -t closed --to end --execute");
+    assert!(code == 1 && text.contains("still moved open-0 from no offset to 0."), "{text}");
+}

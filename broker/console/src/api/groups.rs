@@ -17,7 +17,7 @@ use super::offsets::Leaders;
 use super::records::Place;
 use super::target::{MAX_ITEMS, Paging, lag_order};
 use super::{ApiError, Call, Outcome, history, queues, routes, topics};
-use crate::groups::{Group, Logs, review_reset};
+use crate::groups::{Group, Logs, applied_part, review_reset};
 use crate::order;
 
 const LIST_GROUPS_VERSION: i16 = 5;
@@ -366,7 +366,12 @@ pub(super) async fn reset(call: &Call, id: &str) -> Outcome {
             let message = "the group has active members; stop its consumers first";
             return Err(ApiError::new(409, message));
         }
-        call.check(Box::pin(admin.apply_offset_reset(&plan)).await)?;
+        if let Err(mut error) = call.check(Box::pin(admin.apply_offset_reset(&plan)).await) {
+            if let Some(moved) = applied_part(&admin, &plan).await {
+                error.message = format!("{}. {moved}", error.message.trim_end_matches('.'));
+            }
+            return Err(error);
+        }
     }
     let mut changes: Vec<_> = plan.changes.iter().collect();
     changes.sort_by(|a, b| order::partitions(&a.partition, &b.partition));

@@ -1,6 +1,13 @@
 //! Finds the resets that would not do what their user meant.
 
-use odeon_client::{OffsetChange, OffsetResetPlan, OffsetTarget};
+use std::time::Duration;
+
+use odeon_client::{Admin, ErrorCode, OffsetChange, OffsetResetPlan, OffsetTarget};
+use odeon_kernel::Ambient;
+use odeon_kernel::clock::timeout;
+
+/// How long a failed reset may spend on reading the offsets back.
+const CHECK_TIME: Duration = Duration::from_secs(5);
 
 /// Reads a number as a Unix time from 2001 to 2099. Returns the unit in which it is one, and its milliseconds.
 fn as_unix_time(number: i64) -> Option<(&'static str, i64)> {
@@ -51,6 +58,28 @@ pub fn review_reset(
         0 => first,
         others => format!("{first} (the position is outside {} partitions in all)", others + 1),
     }))
+}
+
+/// Names the partitions that a rejected reset has moved, because a coordinator accepts or rejects each on its own.
+pub async fn applied_part(admin: &Admin, plan: &OffsetResetPlan) -> Option<String> {
+    if plan.changes.len() < 2 || plan.active_members > 0 {
+        return None;
+    }
+    let (clock, status) = (Ambient::current().clock, Box::pin(admin.group_status(&plan.group_id)));
+    let offsets = match timeout(&*clock, CHECK_TIME, status).await {
+        Ok(Ok(status)) => status.offsets,
+        Ok(Err(error)) if error.code() == Some(ErrorCode::GroupIdNotFound) => return None,
+        _ => return Some("The reset may have moved some partitions.".to_owned()),
+    };
+    let mut moved = Vec::new();
+    for change in &plan.changes {
+        let (partition, new) = (&change.partition, change.new_offset);
+        if change.old_offset != Some(new) && offsets.get(partition) == Some(&Some(new)) {
+            let old = change.old_offset.map_or("no offset".to_owned(), |old| old.to_string());
+            moved.push(format!("{partition} from {old} to {new}"));
+        }
+    }
+    (!moved.is_empty()).then(|| format!("The reset still moved {}.", moved.join(", ")))
 }
 
 fn deviation(change: &OffsetChange, target: OffsetTarget) -> Option<String> {
