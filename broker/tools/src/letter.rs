@@ -16,7 +16,7 @@ struct Writer {
     origin: &'static str,
     error: &'static str,
     stage: &'static str,
-    /// Whether it writes numbers as big-endian bytes, and appends an origin for each retry topic after the real one.
+    /// Whether it may write numbers as big-endian bytes.
     is_spring: bool,
 }
 
@@ -36,6 +36,9 @@ impl Writer {
 
 const STREAMS: Writer = Writer::kafka("__streams.errors.", "message", "exception");
 const CONNECT: Writer = Writer::kafka("__connect.errors.", "exception.message", "stage");
+/// Spring's retry topics can append themselves to the real origin. Any other writer's earlier origin is inherited,
+/// and may be that of another record.
+const RETRY_ORIGIN: &str = "kafka_original-";
 const WRITERS: [Writer; 9] = [
     STREAMS,
     CONNECT,
@@ -45,8 +48,8 @@ const WRITERS: [Writer; 9] = [
     // Spring's DeadLetterPublishingRecoverer, its retry topics, and Spring Cloud Stream.
     Writer::spring("kafka_dlt-exception-", "kafka_dlt-original-"),
     Writer::spring("kafka_dlt-key-exception-", "kafka_dlt-original-"),
-    Writer::spring("kafka_exception-", "kafka_original-"),
-    Writer::spring("kafka_key-exception-", "kafka_original-"),
+    Writer::spring("kafka_exception-", RETRY_ORIGIN),
+    Writer::spring("kafka_key-exception-", RETRY_ORIGIN),
     Writer::spring("x-exception-", "x-original-"),
 ];
 /// The headers in which Spring counts attempts and notes a failed deserialization.
@@ -67,7 +70,7 @@ impl<'a> Context<'a> {
         let all = all.filter(|one| !one.writer.is_spring || one.topic().is_some());
         let ranked = all.filter_map(|one| {
             let last = headers.iter().rposition(|header| one.writer.wrote(&header.key))?;
-            Some(((last, one.error().is_some()), one))
+            Some(((last, one.error().or(one.stage()).is_some()), one))
         });
         ranked.max_by_key(|(rank, _)| *rank).map(|(_, context)| context)
     }
@@ -85,15 +88,17 @@ impl<'a> Context<'a> {
     }
 
     fn origin(self, name: &str) -> Option<&'a [u8]> {
-        self.find(self.writer.origin, name, self.writer.is_spring)
+        self.find(self.writer.origin, name, self.writer.origin == RETRY_ORIGIN)
     }
 
     fn number(self, name: &str) -> Option<i64> {
         let bytes = self.origin(name)?;
-        match (self.writer.is_spring, bytes.len()) {
+        // Other applications write text under the same names.
+        let text = str::from_utf8(bytes).ok().and_then(|text| text.parse::<i64>().ok());
+        match (self.writer.is_spring && text.is_none(), bytes.len()) {
             (true, 4) => Some(i32::from_be_bytes(bytes.try_into().ok()?).into()),
             (true, 8) => Some(i64::from_be_bytes(bytes.try_into().ok()?)),
-            _ => str::from_utf8(bytes).ok()?.parse().ok(),
+            _ => text,
         }
     }
 

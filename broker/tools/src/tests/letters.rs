@@ -15,16 +15,18 @@ fn letter(context: Vec<RecordHeader>) -> ConsumedRecord {
 }
 
 #[test]
-fn springs_letters_return_to_their_first_topic_and_partition() {
+fn springs_letters_return_to_the_topic_and_partition_of_the_failed_record() {
     for (prefix, part) in [("kafka_dlt-", ""), ("kafka_dlt-", "key-"), ("kafka_", ""), ("x-", "")] {
         let header =
             |name: &str, value: &[u8]| RecordHeader::new(format!("{prefix}{name}"), value.to_vec());
+        let topics =
+            if prefix == "kafka_" { ["orders", "orders-retry"] } else { ["carts", "orders"] };
         let letter = letter(vec![
-            header("original-topic", b"orders"),
+            header("original-topic", topics[0].as_bytes()),
             header("original-partition", &3_i32.to_be_bytes()),
             header("original-offset", &7_i64.to_be_bytes()),
             RecordHeader::new("retry_topic-attempts", "2"),
-            header("original-topic", b"orders-retry"),
+            header("original-topic", topics[1].as_bytes()),
             header(&format!("{part}exception-message"), b"no account"),
         ]);
         let context = Context::of(&letter.headers).unwrap();
@@ -34,6 +36,17 @@ fn springs_letters_return_to_their_first_topic_and_partition() {
         }
         assert_eq!(restore(&letter, Some("other"), false), Ok(original("other")));
     }
+}
+
+#[test]
+fn springs_names_take_numbers_as_text_and_an_exception_without_a_message() {
+    let headers = [
+        RecordHeader::new("kafka_dlt-exception-fqcn", "Timeout"),
+        RecordHeader::new("kafka_dlt-original-topic", "orders"),
+        RecordHeader::new("kafka_dlt-original-offset", "1234"),
+    ];
+    let context = Context::of(&headers).unwrap();
+    assert_eq!((context.stage(), context.offset()), (Some("Timeout"), Some(1234)));
 }
 
 #[test]
