@@ -31,6 +31,15 @@ pub(super) enum Place {
     Element { number: u64, line: u64 },
 }
 
+impl Place {
+    pub(super) fn number(self) -> u64 {
+        match self {
+            Self::Line(number) | Self::Element { number, .. } => number,
+            Self::Whole => 1,
+        }
+    }
+}
+
 impl fmt::Display for Place {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,6 +1,7 @@
 //! `odeon produce`: sends each line as a record. It stops at the first line that it cannot read or encode.
 
 use std::cell::Cell;
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -20,9 +21,11 @@ use super::signal::Interrupts;
 use super::{ClusterArgs, Failure, diagnosis, format, output, suggestion};
 
 mod import;
+mod ranges;
 mod run;
 
 use import::Import;
+use ranges::Ranges;
 pub(super) use run::Run;
 
 /// The room for a record's key, headers and framing, on top of its line.
@@ -30,7 +33,7 @@ const OVERHEAD_BYTES: usize = 64 * 1024;
 
 /// The hash that places a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum KeyHash {
+pub(super) enum KeyHash {
     #[value(aliases = ["murmur2_random", "java"])]
     Murmur2,
     #[value(aliases = ["consistent_random", "librdkafka"])]
@@ -88,6 +91,9 @@ pub(super) struct ProduceArgs {
     /// Read one JSON array, and treat each element as a line.
     #[arg(long, conflicts_with = "key_separator")]
     json_array: bool,
+    /// Send only these lines or array elements, such as `2,5-7,10-`. A run that stops early prints those that are left.
+    #[arg(long, value_name = "RANGES", conflicts_with = "whole_file")]
+    lines: Option<Ranges>,
     /// The key of every record.
     #[arg(
         long,
@@ -231,6 +237,7 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     let started = clock.monotonic();
     let mut run = Run::new(output::progress(lines.size_bytes()), false);
     run.first_note = created;
+    run.selected = args.lines.clone().unwrap_or_else(Ranges::all);
     let is_first = Cell::new(true);
     let convert = |line: Vec<u8>| {
         if is_first.take()
@@ -266,7 +273,11 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
         output::note(&format!("{summary}, sent to {}", args.topic));
     }
     producer.close().await;
-    cut_short.map_or(Ok(()), Err)
+    // Typed lines cannot be read again.
+    let is_typed = args.file.is_none() && std::io::stdin().is_terminal();
+    cut_short.map_or(Ok(()), |failure| {
+        Err(if is_typed { failure } else { run.with_continuation(failure) })
+    })
 }
 
 fn open(args: &ProduceArgs) -> Result<Lines, Failure> {
@@ -310,7 +321,7 @@ async fn creation_note(client: &Client, name: &str) -> Option<String> {
 }
 
 /// librdkafka's `consistent_random`, which hashes only keys that are not empty.
-fn crc32_partition(record: &Record, topic: &Topic) -> Option<i32> {
+pub(super) fn crc32_partition(record: &Record, topic: &Topic) -> Option<i32> {
     let hash = crc32fast::hash(record.key.as_ref().filter(|key| !key.is_empty())?);
     (hash as usize).checked_rem(topic.partitions.len())?.try_into().ok()
 }

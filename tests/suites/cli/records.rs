@@ -70,5 +70,41 @@ fn a_file_or_an_array_is_sent_with_a_key_and_librdkafkas_partitioner() {
     assert_eq!(read, "a\r\nb\n;{\"a\":1.10};2;");
     says(&shell, "produce t --whole-file --max-record-bytes 2", "abc", 1, &["longer than 2 bytes"]);
     let input = format!("a\n{}\nb\n", "x".repeat(2000));
-    says(&shell, "produce t -p 0", &input, 1, &["line 2", "1 record before this one, and 1 after"]);
+    says(&shell, "produce t -p 0", &input, 1, &["line 2", "1 record before line 2, and 1 after"]);
+}
+
+#[test]
+fn the_printed_option_continues_a_stopped_run_without_repeating_a_record() {
+    let shell = Shell::new();
+    shell.ok("topic create t -p 1 -c max.message.bytes=1000", "");
+    let large = format!("f\n{}\ng\n", "x".repeat(2000));
+    for (options, input, rest, corrected) in [
+        ("--import", "{\"value\":\"a\"}\n\n{}", "3-", "{\"value\":\"a\"}\n\n{\"value\":\"b\"}"),
+        ("--json-array", "[1,x,3]", "2-", "[1,2,3]"),
+        ("--max-record-bytes 1", "c\ndd\ne", "2-", "c\nd\ne"),
+        ("", large.as_str(), "2,4-", "f\nh\ng\n"),
+    ] {
+        let option = format!("--lines {rest}\n");
+        says(&shell, &format!("produce t {options}"), input, 1, &[option.as_str()]);
+        shell.ok(&format!("produce t {options} {option}"), corrected);
+    }
+    assert_eq!(shell.ok("consume t --from beginning -e --format %s", ""), "ab123cdefgh");
+}
+
+#[test]
+fn an_import_names_the_rejected_line_of_a_batch_and_warns_of_misplaced_keys() {
+    let shell = Shell::new();
+    shell.ok("topic create t -p 1 -c cleanup.policy=compact", "");
+    let line = |partition: i32, time_ms: i64| {
+        let record = serde_json::json!({"key": "k", "value": "v", "partition": partition, "timestamp_ms": time_ms});
+        format!("{record}\n")
+    };
+    let produce = "produce t --import --linger-ms 5000";
+    says(&shell, produce, &line(2, 1), 1, &["topic alter t --partitions"]);
+    shell.ok("topic alter t --partitions 3", "");
+    let input = [line(0, 1), line(1, 1), line(0, 9_999_999_999_999), line(2, 1)].concat();
+    let texts = ["odeon: line 3:", "--lines 1,3,5-", "--lines 1-", "--new-timestamps", "some keys"];
+    says(&shell, produce, &input, 1, &texts);
+    shell.ok(&format!("{produce} --lines 1,3,5- --new-timestamps"), &input);
+    assert_eq!(shell.ok("consume t --from beginning -e --format %s", ""), "vvvv");
 }

@@ -1,18 +1,22 @@
 //! `odeon produce --import`: turns the lines of an export into records, and reports what the topic will not keep.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
-use odeon_client::{Client, ClientError, ConfigResource, ErrorCode, Record};
+use odeon_client::partitioner::partition_for_key;
+use odeon_client::{Client, ClientError, ConfigResource, ErrorCode, Record, Topic};
+use odeon_formats::client::Part;
 use odeon_kernel::{Clock, SystemClock};
 use odeon_record_tools::lines::{Line, parse};
 
-use super::{ProduceArgs, Template};
+use super::{ProduceArgs, Template, crc32_partition};
 use crate::cli::schema::records::Encoders;
 use crate::cli::{Failure, output};
 
 pub(super) struct Import<'a> {
     args: &'a ProduceArgs,
-    partitions: usize,
+    topic: Arc<Topic>,
+    has_reported_placement: Cell<bool>,
     /// The time before which the topic deletes records, until that has been reported.
     expiry_ms: Cell<Option<i64>>,
 }
@@ -26,8 +30,13 @@ pub(super) fn is_export(line: &[u8]) -> bool {
 impl<'a> Import<'a> {
     pub(super) async fn new(args: &'a ProduceArgs, client: &Client) -> Result<Self, ClientError> {
         let name = &args.topic;
-        let partitions = client.topic(name, true).await?.partitions.len();
-        let import = Self { args, partitions, expiry_ms: Cell::new(None) };
+        let topic = client.topic(name, true).await?;
+        let import = Self {
+            args,
+            topic,
+            has_reported_placement: Cell::new(false),
+            expiry_ms: Cell::new(None),
+        };
         if args.new_timestamps {
             return Ok(import);
         }
@@ -82,11 +91,27 @@ impl<'a> Import<'a> {
         record.timestamp_ms = record.timestamp_ms.filter(|_| !args.new_timestamps);
         let own =
             record.partition.filter(|_| args.partitioner.is_none() && args.partition.is_none());
-        if let Some(index) = own.filter(|index| !(0..self.partitions as i32).contains(index)) {
-            let (name, count) = (&args.topic, output::count(self.partitions, "partition"));
+        let partitions = self.topic.partitions.len();
+        if let Some(index) = own.filter(|index| !(0..partitions as i32).contains(index)) {
+            let (name, count) = (&args.topic, output::count(partitions, "partition"));
             let message = format!("the record is from partition {index}, but {name} has {count}");
             return Err(Failure::new(message)
-                .hint("Add --partitioner murmur2 to place the records by their keys."));
+                .hint(format!(
+                "Give it the source's count with `odeon topic alter {name} --partitions COUNT`, or import all \
+                 records into an empty topic with --partitioner murmur2, which places them by their keys."
+)));
+        }
+        // A key that is still to be encoded has another hash.
+        if let (Some(index), Some(key), false) = (own, &record.key, encoders.has(Part::Key))
+            && index != partition_for_key(key, partitions as u32)
+            && crc32_partition(&record, &self.topic).is_some_and(|other| other != index)
+            && !self.has_reported_placement.replace(true)
+        {
+            output::note(&format!(
+                "warning: some keys keep a partition that producers would not choose in {}; if the source has \
+                 another partition count, use --partitioner murmur2",
+                args.topic
+            ));
         }
         record.partition = args.partition.or(own);
         let times = record.timestamp_ms.zip(self.expiry_ms.get());

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 
 use indicatif::ProgressBar;
-use odeon_client::{Delivery, Producer, Record};
+use odeon_client::{ClientError, Delivery, ErrorCode, Producer, Record};
 
+use super::ranges::Ranges;
 use crate::cli::input::{Lines, Place};
 use crate::cli::signal::Interrupts;
 use crate::cli::{Failure, output};
@@ -20,11 +21,34 @@ pub(in crate::cli) struct Run {
     pub(super) written: u64,
     /// Printed when the producer has taken the first record.
     pub(super) first_note: Option<String>,
-    /// The first delivery that has failed, and how many records were written before it.
-    failed: Option<(Failure, u64)>,
+    failed: Option<Failed>,
+    /// The lines to send.
+    pub(super) selected: Ranges,
+    /// The lines whose delivery has failed.
+    undelivered: Ranges,
+    /// Whether one of them may have been written nevertheless.
+    is_in_doubt: bool,
+    /// The first line that the producer has not taken.
+    next: u64,
     bar: ProgressBar,
     /// Whether each record must be acknowledged before the next is sent.
     is_sync: bool,
+}
+
+/// The first batch that has failed.
+struct Failed {
+    error: ClientError,
+    start: Place,
+    written_before: u64,
+    /// The line that the broker names, once `remaining` more records of the batch are collected.
+    cause: Place,
+    remaining: u64,
+}
+
+/// The position in its batch of the record that a broker has rejected.
+fn batch_index(error: &ClientError) -> Option<u64> {
+    let ClientError::Refused { message: Some(message), .. } = error else { return None };
+    message.strip_prefix("record ")?.split_once(':')?.0.parse().ok()
 }
 
 /// Turns a line into a record, or skips it.
@@ -38,6 +62,10 @@ impl Run {
             written: 0,
             first_note: None,
             failed: None,
+            selected: Ranges::all(),
+            undelivered: Ranges::default(),
+            is_in_doubt: false,
+            next: 1,
             bar,
             is_sync,
         }
@@ -62,9 +90,45 @@ impl Run {
         }
         self.collect_acks(true).await;
         self.bar.finish_and_clear();
-        let Some((failure, before)) = self.failed.take() else { return Ok(cut_short) };
-        let (after, before) = (self.written - before, output::count(before, "record"));
-        Err(failure.hint(format!("Written: {before} before this one, and {after} after it.")))
+        let Some(Failed { error, start, written_before, cause, .. }) = &self.failed else {
+            return Ok(cut_short);
+        };
+        let (before, after) =
+            (output::count(*written_before, "record"), self.written - written_before);
+        let hint = format!("Written: {before} before {start}, and {after} after it.");
+        Err(Failure::new(format!("{cause}: {error}")).hint(hint))
+    }
+
+    /// Adds how to continue, if running the same command again would repeat records.
+    pub(super) fn with_continuation(self, failure: Failure) -> Failure {
+        let mut hints = Vec::new();
+        if self.written > 0
+            && let Some(rest) = self.undelivered.option_with(&self.selected, self.next)
+        {
+            hints
+                .push(format!("To send only the other records, run the command again with {rest}"));
+            if let Some(failed) =
+                self.failed.as_ref().filter(|one| one.written_before < self.written)
+                && let Some(all) =
+                    Ranges::default().option_with(&self.selected, failed.start.number())
+            {
+                hints.push(format!(
+                    "If each key must end with its last value, repeat the later ones too: {all}"
+                ));
+            }
+            hints.push(
+                "The input must keep its numbering; a new export can have another order."
+                    .to_owned(),
+            );
+        }
+        if self.is_in_doubt {
+            hints.push("Records that were not acknowledged may have been written too.".to_owned());
+        }
+        if self.failed.is_some_and(|one| one.error.code() == Some(ErrorCode::InvalidTimestamp)) {
+            hints
+                .push("Add --new-timestamps to give imported records the current time.".to_owned());
+        }
+        hints.iter().rev().fold(failure, |failure, hint| failure.also_hint(hint))
     }
 
     /// Sends the input's lines until a delivery fails. Fails at a line that cannot be read or sent.
@@ -79,12 +143,17 @@ impl Run {
             for (place, line) in burst.lines {
                 let bytes = line.len() as u64;
                 self.bar.inc(bytes + 1);
+                self.next = place.number();
+                if !self.selected.contains(self.next) {
+                    continue;
+                }
                 let record = convert(line).map_err(|failure| failure.prefix(&place.to_string()))?;
                 let Some(record) = record else { continue };
                 let delivery = producer.enqueue(record).await;
                 let delivery =
                     delivery.map_err(|error| Failure::new(format!("{place}: {error}")))?;
                 self.pending.push_back((place, bytes, delivery));
+                self.next += 1;
                 if let Some(note) = self.first_note.take() {
                     self.bar.suspend(|| output::note(&note));
                 }
@@ -110,9 +179,28 @@ impl Run {
                 None => break,
             };
             if let Err(error) = outcome {
-                self.failed.get_or_insert_with(|| {
-                    (Failure::new(format!("{place}: {error}")), self.written)
-                });
+                self.undelivered.push((place.number(), place.number()));
+                self.is_in_doubt |= error.code().is_none_or(|code| code.is_retriable());
+                match &mut self.failed {
+                    None => {
+                        let (start, remaining) = (*place, batch_index(&error).unwrap_or(0));
+                        self.failed = Some(Failed {
+                            error,
+                            start,
+                            written_before: self.written,
+                            cause: start,
+                            remaining,
+                        });
+                    }
+                    // The text names the partition.
+                    Some(failed)
+                        if failed.remaining > 0
+                            && failed.error.to_string() == error.to_string() =>
+                    {
+                        (failed.cause, failed.remaining) = (*place, failed.remaining - 1);
+                    }
+                    Some(_) => {}
+                }
             } else {
                 self.written += 1;
                 self.bytes += *bytes;

@@ -101,7 +101,7 @@ impl Encoders {
         Ok(Self(parts))
     }
 
-    fn has(&self, part: Part) -> bool {
+    pub(in crate::cli) fn has(&self, part: Part) -> bool {
         self.0.iter().any(|encoder| encoder.part() == part)
     }
 
