@@ -88,9 +88,18 @@ fn a_record_is_sent_once_however_many_letters_name_it() {
     assert_eq!(read(&shell, "other", 0), "k=v,");
 
     shell.ok("produce dead -K =", "no=headers");
-    assert_eq!(redrive(&shell, "--key no"), 0);
-    assert_eq!([1, 2].map(|_| redrive(&shell, "--key no --to other")), [1, 0]);
+    assert_eq!(redrive(&shell, "--key no --to other"), 0);
+    assert_eq!([1, 2].map(|_| redrive(&shell, "--key no --to other --without-origin")), [1, 0]);
     assert_eq!(read(&shell, "other", 1), "no=headers,");
+
+    shell.ok("produce dead -K = -H __dlq.errors.topic=other -H __dlq.errors.partition=9", "gone=v");
+    assert_eq!(redrive(&shell, "--key gone --to other"), 1);
+
+    shell.ok("topic create wide -p 7", "");
+    shell.ok("produce wide -K = --partitioner crc32", "123456789=new");
+    fail(&shell, 99, "123456789=old", "");
+    assert_eq!(redrive(&shell, "--key 123456789 --to wide --partitioner crc32"), 1);
+    assert_eq!(read(&shell, "wide", 1), "123456789=old,");
 }
 
 #[test]

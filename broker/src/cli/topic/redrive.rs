@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::cli::actor::KeyType;
 use crate::cli::printable::printable;
+use crate::cli::produce::{KeyHash, crc32_partition};
 use crate::cli::{ClusterArgs, Failure, output};
 
 /// The most letters that are listed.
@@ -31,10 +32,15 @@ pub(in crate::cli) struct RedriveArgs {
     /// Only the letters at this offset of the dead letter topic. Can be repeated.
     #[arg(long = "offset", value_name = "OFFSET")]
     offsets: Vec<i64>,
-    /// Send them to this topic, also those without a dead letter's headers [default: the topic that each came from,
-    /// where every group reads it again].
+    /// Send them to this topic [default: the topic that each came from, where every group reads it again].
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
+    /// Also send the records that lack a dead letter's headers.
+    #[arg(long, requires = "to")]
+    without_origin: bool,
+    /// The hash that places a key in another topic: `murmur2` as in Java, or `crc32` as in librdkafka and kcat.
+    #[arg(long, value_enum, value_name = "HASH", default_value = "murmur2", requires = "to")]
+    partitioner: KeyHash,
     /// Also send the commands of durable actors whose caller was told that they had no effect.
     #[arg(long)]
     answered: bool,
@@ -58,10 +64,26 @@ pub(super) async fn run(args: RedriveArgs) -> Result<(), Failure> {
     let key = args.key.as_ref().map(|key| args.key_type.encode(key)).transpose()?;
     let client = args.cluster.connect().await?;
     client.topic(&args.name, false).await?;
+    let target = match &args.to {
+        Some(to) if args.partitioner == KeyHash::Crc32 => Some(client.topic(to, false).await?),
+        // The run reports a target that cannot be found.
+        Some(to) => client.topic(to, false).await.ok(),
+        None => None,
+    };
+    let exists = |index: &i32| target.as_ref().is_none_or(|to| to.partition(*index).is_some());
     let select = |letter: &ConsumedRecord| {
         let is_selected = key.as_deref().is_none_or(|key| letter.key.as_deref() == Some(key))
             && (args.offsets.is_empty() || args.offsets.contains(&letter.offset));
-        is_selected.then(|| restore(letter, args.to.as_deref(), args.answered))
+        is_selected.then(|| {
+            if !args.without_origin && Context::of(&letter.headers).is_none() {
+                return Err(NO_CONTEXT);
+            }
+            let record = restore(letter, args.to.as_deref(), args.answered)?;
+            let hashed = target.as_deref().filter(|_| args.partitioner == KeyHash::Crc32);
+            let partition =
+                record.partition.filter(exists).or_else(|| crc32_partition(&record, hashed?));
+            Ok(Record { partition, ..record })
+        })
     };
     let (mut count, mut listed, mut left) = (0, Vec::new(), BTreeMap::<&str, u64>::new());
     let note = |letter: &ConsumedRecord, event: Event<'_>| match event {
@@ -83,9 +105,9 @@ pub(super) async fn run(args: RedriveArgs) -> Result<(), Failure> {
     result
         .map_err(explain)
         .map_err(|failure| if execute { failure.also_hint(&hint) } else { failure })?;
-    if left.contains_key(NO_CONTEXT) && args.to.is_none() {
+    if left.contains_key(NO_CONTEXT) && !args.without_origin {
         output::note(
-            "Add --to TOPIC to send the records whose headers do not say where they came from.",
+            "Use --to TOPIC --without-origin to send the records whose headers do not say where they came from.",
         );
     }
     report(&args, count, listed, &left)
