@@ -59,6 +59,9 @@ pub(super) struct ApplyArgs {
     /// Also set the passwords that cannot be compared, because the listener has no SCRAM.
     #[arg(long)]
     reset_passwords: bool,
+    /// Leave the passwords that cannot be compared as they are.
+    #[arg(long, conflicts_with = "reset_passwords")]
+    keep_passwords: bool,
     /// Your own principal, whose access is protected. Needed only for Kafka, with a certificate or a token.
     #[arg(long, value_name = "USER", value_parser = parse_principal)]
     caller: Option<String>,
@@ -86,7 +89,11 @@ pub(super) async fn run(args: ApplyArgs) -> Result<(), Failure> {
     let needs_worker = desired.sections.contains(&Section::Connectors);
     let mut target = Box::pin(Target::connect(&args.target, needs_worker)).await?;
     target.principal = args.caller.clone().or(target.principal);
-    let options = Options { prune: args.prune, reset_passwords: args.reset_passwords };
+    let options = Options {
+        prune: args.prune,
+        reset_passwords: args.reset_passwords,
+        keep_passwords: args.keep_passwords,
+    };
     let observed = Box::pin(observe::for_plan(&target, &desired)).await?;
     let mut plan = plan::plan(&desired, &observed, options);
     plan.problems.extend(Box::pin(execute::validate(&target, &plan.changes)).await?);
@@ -163,7 +170,8 @@ async fn confirm(target: &Target, desired: &State, prune: bool) -> Result<(), Fa
     let clock = SystemClock::new();
     loop {
         let observed = Box::pin(observe::for_plan(target, desired)).await?;
-        let plan = plan::plan(desired, &observed, Options { prune, reset_passwords: false });
+        let options = Options { prune, reset_passwords: false, keep_passwords: true };
+        let plan = plan::plan(desired, &observed, options);
         let left: Vec<_> =
             plan.changes.iter().map(ToString::to_string).chain(plan.problems).collect();
         if left.is_empty() {

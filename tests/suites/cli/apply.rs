@@ -122,3 +122,16 @@ fn nothing_changes_until_the_whole_plan_is_valid_and_allowed() {
     assert_eq!(apply("", risky, 0), "No changes.\n");
     assert_eq!(shell.json("topic describe old --json")[0]["configs"]["retention.ms"], "3600000");
 }
+
+#[test]
+fn a_password_that_cannot_be_compared_needs_a_choice() {
+    let (shell, home) = (Shell::new(), TempDir::new().unwrap());
+    let path = home.path().join("f.yaml");
+    std::fs::write(&path, "users: {ci: {password: {file: secret}}}").unwrap();
+    std::fs::write(home.path().join("secret"), "hunter2").unwrap();
+    let apply = format!("apply {} --execute", path.display());
+    shell.ok(&apply, "");
+    assert!(shell.fails(&apply, 1).contains("add --keep-passwords or --reset-passwords"));
+    assert_eq!(shell.ok(&format!("{apply} --keep-passwords"), ""), "");
+    assert!(shell.ok(&format!("{apply} --reset-passwords"), "").contains("update user ci"));
+}

@@ -29,6 +29,17 @@ use crate::cli::user::{one_line_password, parse_mechanism};
 use crate::cli::{Failure, schema, text_file};
 
 pub(super) const MAX_BYTES: usize = 32 << 20;
+/// The endings of the connector settings that must be references. A worker hides all of them from an export.
+const SECRET_ENDINGS: [&str; 8] = [
+    "password",
+    "passphrase",
+    "secret",
+    "secret.key",
+    "secret.access.key",
+    "token",
+    "api.key",
+    "auth.user.info",
+];
 const EXPECTED_SECRET: &str = "a secret must be a reference: {env: VARIABLE} or {file: PATH}";
 
 pub(super) fn read(path: &Path) -> std::result::Result<State, Failure> {
@@ -286,8 +297,9 @@ impl Reader<'_> {
         config.required("connector.class")?.text()?;
         for (key, value) in config.map()? {
             let is_open = |text: &str| !text.is_empty() && !text.contains("${");
-            let text = if value.map().is_ok() || key.ends_with("password") && is_open(value.text()?)
-            {
+            let dotted = key.to_lowercase().replace('_', ".");
+            let is_secret = SECRET_ENDINGS.into_iter().any(|ending| dotted.ends_with(ending));
+            let text = if value.map().is_ok() || is_secret && is_open(value.text()?) {
                 connector.secrets.insert(key.clone());
                 self.secret(value)?
             } else {
@@ -403,6 +415,11 @@ mod tests {
             ("users:\n  a: {password:hunter2}", 2, "unknown key"),
             (
                 "connectors:\n  a: {config: {connector.class: C, db.password: hunter2}}",
+                2,
+                "must be a reference",
+            ),
+            (
+                "connectors:\n  a: {config: {connector.class: C, AWS_SECRET_ACCESS_KEY: hunter2}}",
                 2,
                 "must be a reference",
             ),

@@ -19,6 +19,7 @@ mod topics;
 pub(super) struct Options {
     pub(super) prune: bool,
     pub(super) reset_passwords: bool,
+    pub(super) keep_passwords: bool,
 }
 
 #[derive(Default)]
@@ -57,6 +58,7 @@ pub(super) fn plan(desired: &State, observed: &Observed, options: Options) -> Pl
     planner.remove_passwords();
     planner.remove_acls();
     planner.protect_caller();
+    planner.protect_brokers();
     let Planner { mut plan, unlisted, .. } = planner;
     if !unlisted.is_empty() {
         let counts: Vec<_> = unlisted.iter().map(|(kind, number)| count(number, kind)).collect();
@@ -138,6 +140,16 @@ impl Planner<'_> {
 
     /// A connector stops before it gets its new configuration, and resumes after that.
     fn update_connector(&mut self, name: &str, old: &Connector, new: &Connector) {
+        let mut new = new.clone();
+        for (key, value) in &old.config {
+            if !new.config.contains_key(key)
+                && !self.prunes(Section::Connectors, "connector setting")
+            {
+                new.config.insert(key.clone(), value.clone());
+                // An earlier file may have given it as a secret.
+                new.secrets.insert(key.clone());
+            }
+        }
         let edits = differences(&old.config, &new.config);
         let state = new.state.clone().filter(|_| new.state != old.state);
         let mut changes = [

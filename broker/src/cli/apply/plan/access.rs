@@ -49,11 +49,17 @@ impl Planner<'_> {
             }));
         }
         if !unverified.is_empty() {
-            self.plan.notes.push(format!(
-                "the passwords of {} were not compared, because the listener lacks their mechanisms; \
-                 --reset-passwords sets them",
+            let text = format!(
+                "the passwords of {} cannot be compared, because the listener lacks their SCRAM mechanisms",
                 unverified.join(", ")
-            ));
+            );
+            if self.options.keep_passwords || self.options.reset_passwords {
+                self.plan.notes.push(text);
+            } else {
+                self.plan
+                    .problems
+                    .push(format!("{text}; add --keep-passwords or --reset-passwords"));
+            }
         }
     }
 
@@ -109,16 +115,44 @@ impl Planner<'_> {
         }
         removed.sort_by_key(|acl| acl.permission == AclPermission::Deny);
         let may_open = caller.policy.as_ref().is_none_or(|policy| policy.allow_if_no_acl);
+        let kept: Patterns<'_> = kept
+            .into_iter()
+            .map(|acl| (acl.resource_type, acl.pattern_type, acl.name.as_str()))
+            .collect();
         for acl in removed {
             let widening = match acl.permission {
                 AclPermission::Deny => Some("it removes a denial"),
-                AclPermission::Allow => (may_open
-                    && !kept.iter().any(|other| includes(other, acl)))
-                .then_some(
+                AclPermission::Allow => (may_open && !includes(&kept, acl)).then_some(
                     "without any ACL, a resource is open if allow.everyone.if.no.acl.found is true",
                 ),
             };
             self.plan.changes.push(Change::RemoveAcl { acl: acl.clone(), widening });
+        }
+    }
+
+    /// Kafka does not report which users its brokers are, and they stop replicating without their access.
+    pub(super) fn protect_brokers(&mut self) {
+        if self.observed.caller.host.is_some() || self.observed.caller.policy.is_some() {
+            return;
+        }
+        for change in &self.plan.changes {
+            let command = match change {
+                Change::RemovePassword { .. } => "user",
+                Change::RemoveAcl { acl, .. }
+                    if acl.resource_type == Cluster
+                        && acl.permission == AclPermission::Allow
+                        && matches!(
+                            acl.operation,
+                            AclOperation::All | AclOperation::ClusterAction
+                        ) =>
+                {
+                    "acl"
+                }
+                _ => continue,
+            };
+            self.plan.problems.push(format!(
+                "{change}: Kafka's brokers may need it; list it in the file, or use `odeon {command} remove`"
+            ));
         }
     }
 
@@ -206,10 +240,15 @@ fn needed_rights(file: &State) -> Vec<Right> {
     rights
 }
 
-/// Whether `outer` applies to every resource to which `inner` applies.
-fn includes(outer: &Acl, inner: &Acl) -> bool {
-    let is_as_wide = outer.pattern_type == AclPatternType::Prefixed
-        || inner.pattern_type == AclPatternType::Literal;
-    outer.resource_type == inner.resource_type
-        && (outer.covers("") || is_as_wide && !inner.covers("") && outer.covers(&inner.name))
+type Patterns<'a> = BTreeSet<(AclResourceType, AclPatternType, &'a str)>;
+
+/// Whether one of the patterns applies to every resource to which `acl` applies.
+fn includes<'a>(patterns: &Patterns<'a>, acl: &'a Acl) -> bool {
+    let has = |pattern: AclPatternType, name: &'a str| {
+        patterns.contains(&(acl.resource_type, pattern, name))
+    };
+    let mut prefixes = (1..=acl.name.len()).filter_map(|end| acl.name.get(..end));
+    has(AclPatternType::Literal, WILDCARD)
+        || has(acl.pattern_type, acl.name.as_str())
+        || !acl.covers("") && prefixes.any(|prefix| has(AclPatternType::Prefixed, prefix))
 }

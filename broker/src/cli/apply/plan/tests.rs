@@ -10,7 +10,7 @@ use super::*;
 use crate::cli::apply::state::{Caller, Topic, User, Version};
 use crate::cli::apply::{document, file, yaml};
 
-const PRUNE: Options = Options { prune: true, reset_passwords: false };
+const PRUNE: Options = Options { prune: true, reset_passwords: false, keep_passwords: false };
 
 fn parse(text: &str) -> State {
     file::parse(text, Path::new("")).unwrap()
@@ -339,4 +339,50 @@ fn a_taken_schema_id_is_a_problem_until_the_file_gives_it_up() {
     assert!(plan.problems[0].contains("the id 1 belongs to another schema"));
     let plan = cluster.plan(&parse(&file("b", "")), PRUNE);
     assert_eq!((plan.changes.len(), plan.problems.len()), (1, 0));
+}
+
+#[test]
+fn a_connector_loses_a_setting_only_by_pruning() {
+    let cluster = Cluster::of("connectors: {c: {config: {connector.class: C, a: 1, b: 1}}}");
+    let file = parse("connectors: {c: {config: {connector.class: C, a: 2}}}");
+    for prune in [false, true] {
+        let changes = cluster.plan(&file, Options { prune, ..PRUNE }).changes;
+        let [Change::UpdateConnector { connector, .. }] = changes.as_slice() else {
+            panic!("expected one update");
+        };
+        assert_eq!(connector.config["a"], "2");
+        assert_eq!(connector.config.contains_key("b"), !prune);
+    }
+}
+
+#[test]
+fn pruning_what_kafkas_brokers_may_need_is_a_problem_until_the_file_lists_it() {
+    let mut state = parse("acls: [{principal: broker, allow: cluster-action, resource: cluster}]");
+    state.users.entry("broker".to_owned()).or_default().iterations.insert(ScramHash::Sha256, 4_096);
+    let caller = Caller { principal: Some("User:me".to_owned()), ..Caller::default() };
+    let kafka = Observed { state, caller, ..Observed::default() };
+    let problems = plan(&parse("{users: {}, acls: []}"), &kafka, PRUNE).problems;
+    assert_eq!(problems.iter().filter(|one| one.contains("brokers may need it")).count(), 2);
+    let listed = plan(&kafka.state, &kafka, Options { keep_passwords: true, ..PRUNE });
+    assert!(listed.problems.is_empty() && listed.changes.is_empty());
+}
+
+#[test]
+fn a_removal_widens_access_unless_a_kept_pattern_includes_it() {
+    let file = |resource: &str, principal: &str| {
+        format!("acls: [{{principal: {principal}, allow: read, resource: {resource}}}]")
+    };
+    for (removed, kept, widens) in [
+        ("'topic:ab'", "'topic:ab'", false),
+        ("'topic:ab'", "'topic:a', prefix: true", false),
+        ("'topic:ab'", "'group:ab'", true),
+        ("'topic:a', prefix: true", "'topic:*'", false),
+        ("'topic:a', prefix: true", "'topic:a'", true),
+        ("'topic:*'", "'topic:a', prefix: true", true),
+    ] {
+        let mut cluster = Cluster::of(&file(removed, "bob"));
+        cluster.policy.allow_if_no_acl = true;
+        let risks = cluster.plan(&parse(&file(kept, "eve")), PRUNE).risks();
+        assert_eq!(risks.contains(&Risk::WiderAccess), widens, "{removed}; {kept}");
+    }
 }
