@@ -86,6 +86,11 @@ fn the_export_of_a_secured_cluster_recreates_it_and_a_new_password_is_drift() {
     let own = "users: {admin: {password: {env: USER_CI_PASSWORD}}}";
     assert!(target.run("apply f.yaml --execute --json", own, 1).contains("your own password"));
 
+    let pair = r#"schemas: {subjects: {y: {versions: [
+        {type: avro, schema: '"string"'}, {type: avro, schema: '"int"'}]}}}"#;
+    assert!(target.run("apply f.yaml --json", pair, 1).contains("incompatible"));
+    target.run("apply f.yaml", &pair.replace("versions", "compatibility: NONE, versions"), 3);
+
     let (prune, empty) =
         ("apply f.yaml --prune --execute", "{topics: {}, users: {}, acls: [], connectors: {}}");
     assert!(target.run(prune, empty, 1).contains("needs --allow wider-access"));

@@ -154,7 +154,7 @@ impl Writer {
         }
         let config = by_name(&connector.config, |key, value| {
             let is_secret =
-                !value.is_empty() && (connector.secrets.contains(key) || is_secret_url(value));
+                !value.is_empty() && (connector.secrets.contains(key) || has_secret(key, value));
             Some(if is_secret {
                 self.placeholder(&format!("connector {name} {key}"))
             } else {
@@ -165,6 +165,14 @@ impl Writer {
             json!({"state": connector.state.as_ref().filter(|state| *state != "running"), "config": config}),
         )
     }
+}
+
+/// Whether a setting has a secret that a worker does not hide.
+fn has_secret(key: &str, value: &str) -> bool {
+    let text = format!("{key}:{value}").to_ascii_lowercase();
+    ["authorization:", "bearer ", "api-key:"].into_iter().any(|label| text.contains(label))
+        || value.starts_with("jdbc:") && value.contains('@')
+        || is_secret_url(value)
 }
 
 /// Whether a URL seems to have a login or a token. A worker recognizes only passwords.
@@ -238,6 +246,14 @@ mod tests {
         for url in ["jdbc:postgresql://h/shop?sslmode=require", "https://h/orders/${key}", "a@b"] {
             assert!(!is_secret_url(url), "{url}");
         }
+    }
+
+    #[test]
+    fn a_login_in_a_header_or_a_jdbc_address_is_secret() {
+        assert!(has_secret("url", "jdbc:oracle:thin:u/p@h"));
+        assert!(has_secret("headers", "Authorization: Basic x"));
+        assert!(has_secret("header.X-Api-Key", "x"));
+        assert!(!has_secret("headers", "Accept: text/plain"));
     }
 
     #[test]

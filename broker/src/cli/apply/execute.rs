@@ -1,6 +1,6 @@
 //! Has the cluster validate a plan's changes, and makes them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 
 use futures_util::future::try_join_all;
@@ -12,7 +12,7 @@ use odeon_model::goal::{Goal, GoalRequest};
 use serde_json::{Value, json};
 
 use super::change::Change;
-use super::state::{Connector, context};
+use super::state::{Connector, Version, context};
 use super::target::Target;
 use super::{listing, registry};
 use crate::cli::connector::api::path;
@@ -65,7 +65,34 @@ pub(super) async fn validate(target: &Target, changes: &[Change]) -> Result<Vec<
         };
         problems.extend(result.err().map(|failure| describe(change, &failure)));
     }
+    problems.extend(Box::pin(validate_pairs(target, changes)).await);
     Ok(problems)
+}
+
+/// Compares each new schema with the new one before it, if the compatibility level is known.
+async fn validate_pairs(target: &Target, changes: &[Change]) -> Vec<String> {
+    let mut levels: BTreeMap<&str, Option<String>> = BTreeMap::new();
+    let mut latest: BTreeMap<&str, &Version> = BTreeMap::new();
+    let mut problems = Vec::new();
+    for change in changes {
+        if let Change::SetCompatibility { subject, to, .. } = change {
+            levels.insert(subject.as_str(), to.clone());
+        }
+        let Change::Register { subject, schema, .. } = change else { continue };
+        let Some(previous) = latest.insert(subject.as_str(), schema) else { continue };
+        let level = levels.get(subject.as_str()).cloned().flatten();
+        let is_changing = [subject.as_str(), context(subject), ""]
+            .into_iter()
+            .any(|name| levels.contains_key(name));
+        if schema.id.is_none() && (level.is_some() || !is_changing) {
+            let (subject, pair) = (subject.clone(), [previous.clone(), schema.clone()]);
+            let result = target
+                .with_registry(move |client| registry::check_pair(client, &subject, level, &pair))
+                .await;
+            problems.extend(result.err().map(|failure| describe(change, &failure)));
+        }
+    }
+    problems
 }
 
 async fn validate_factor(target: &Target, factor: i16) -> Result<(), Failure> {

@@ -97,6 +97,10 @@ impl Planner<'_> {
             );
             edits.retain(|_, (_, to)| to.is_some() || self.prunes(Section::Quotas, "quota"));
             if !edits.is_empty() {
+                if self.observed.is_mirror_target {
+                    let note = "a mirror with sync.quotas=true reverts the quotas that its source also has";
+                    self.plan.notes.push(note.to_owned());
+                }
                 self.plan.changes.push(Change::SetQuotas { entity: entity.clone(), edits });
             }
         }

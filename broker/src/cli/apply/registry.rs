@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use odeon_formats::Schema;
 use odeon_formats::client::{RegistryClient, RegistryError, escape};
 use serde_json::{Value, json};
 
@@ -137,6 +138,34 @@ pub(super) fn check(
     let found = send(client, "POST", &route, &json!(schema))?;
     Ok((found["is_compatible"] != true)
         .then(|| items(&found["messages"]).map(text).collect::<Vec<_>>().join("; ")))
+}
+
+/// Fails if two new versions in a row are incompatible, which the registry can tell only once it has the first.
+pub(super) fn check_pair(
+    client: &RegistryClient,
+    subject: &str,
+    level: Option<String>,
+    pair: &[Version; 2],
+) -> Result<(), Failure> {
+    // References and metadata need the registry.
+    let parse = |one: &Version| {
+        Schema::parse(one.schema_type, &one.schema, &[], false)
+            .ok()
+            .filter(|_| one.references.is_empty() && one.metadata.is_none())
+    };
+    let Some((old, new)) = parse(&pair[0]).zip(parse(&pair[1])) else { return Ok(()) };
+    let route = format!("{}?defaultToGlobal=true", route("config", subject));
+    let config = find(client, "GET", &route, &Value::Null)?;
+    let level = level.unwrap_or_else(|| text(&config["compatibilityLevel"]));
+    for (direction, reader, writer) in [("BACKWARD", &new, &old), ("FORWARD", &old, &new)] {
+        if (level.starts_with(direction) || level.starts_with("FULL"))
+            && let Ok(reasons) = reader.incompatibilities(writer)
+            && !reasons.is_empty()
+        {
+            return Err(Failure::new(format!("incompatible: {}", reasons.join("; "))));
+        }
+    }
+    Ok(())
 }
 
 /// Sets a subject's `config` or `mode`, or deletes it if `value` is null.

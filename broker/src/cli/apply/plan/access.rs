@@ -156,7 +156,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Rejects a plan after which the caller could not apply the file again.
+    /// Rejects a plan after which the caller could not apply the file again, or is denied one of its rights.
     pub(super) fn protect_caller(&mut self) {
         let (before, caller) = (&self.observed.state.acls, &self.observed.caller);
         let (mut after, mut changes_access) = (before.clone(), false);
@@ -185,7 +185,17 @@ impl Planner<'_> {
                 own.map(|acl| acl.host.as_str()).chain([WILDCARD]).collect()
             }
         };
-        let rights = needed_rights(self.desired);
+        let mut rights = needed_rights(self.desired);
+        for acl in
+            after.iter().filter(|acl| caller.is(&acl.principal) || acl.principal == EVERY_PRINCIPAL)
+        {
+            let operations = acl
+                .resource_type
+                .operations()
+                .iter()
+                .filter(|one| [**one, AclOperation::All].contains(&acl.operation));
+            rights.extend(operations.map(|one| (*one, acl.resource_type, acl.name.clone())));
+        }
         let lost = |policy: AclPolicy, rights: &[Right]| {
             let [before, after] =
                 [before, &after].map(|acls| AclIndex::of(policy.clone(), acls.iter().cloned()));
@@ -213,7 +223,7 @@ impl Planner<'_> {
             right = lost(open, &[(Alter, Cluster, CLUSTER_NAME.to_owned())]);
         }
         self.plan.problems.extend(right.map(|right| {
-            format!("you could lose the right to {right}; the file must allow it to {principal}")
+            format!("you could lose the right to {right}; the file must allow it to {principal}, and not deny it")
         }));
     }
 }

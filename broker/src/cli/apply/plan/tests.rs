@@ -386,3 +386,18 @@ fn a_removal_widens_access_unless_a_kept_pattern_includes_it() {
         assert_eq!(risks.contains(&Risk::WiderAccess), widens, "{removed}; {kept}");
     }
 }
+
+#[test]
+fn a_denial_of_the_callers_topics_is_a_problem() {
+    let cluster = Cluster::of("acls: [{principal: me, allow: all, resource: 'topic:a'}]");
+    let file = "acls: [{principal: '*', deny: read, resource: 'topic:*'}]";
+    assert!(cluster.plan(&parse(file), PRUNE).problems[0].contains("not deny it"));
+    assert!(cluster.plan(&parse(&file.replace("'*'", "bob")), PRUNE).problems.is_empty());
+}
+
+#[test]
+fn a_quota_that_a_mirror_may_revert_has_a_note() {
+    let standby = Observed { is_mirror_target: true, ..Observed::default() };
+    let file = parse("quotas: [{user: eve, consumer_byte_rate: 5}]");
+    assert!(plan(&file, &standby, PRUNE).notes[0].contains("sync.quotas"));
+}
