@@ -35,7 +35,7 @@ scenario("a topic is created and a record is produced and opened with the keyboa
   await page.waitForURL(`${cluster.url()}/topics/orders`);
 
   await tabTo(page, "Produce a record");
-  await press(page, "Enter", "Tab", "Tab", "Tab");
+  await press(page, "Enter", "Tab", "Tab", "Tab", "Tab");
   await page.keyboard.type("typed");
   await tabTo(page, "Produce");
   await press(page, "Enter");

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 
 import { click, exported, fill, see, submit, suite } from "./support/browser.mjs";
 import { eventually } from "./support/cluster.mjs";
+import { shows } from "./support/records.mjs";
 
 const { cluster, scenario } = await suite();
 
@@ -11,11 +12,6 @@ const numbered = (first, count) => Array.from({ length: count }, (_, index) => `
 await cluster.cli("topic create events --partitions 1");
 await cluster.cli("topic create formats --partitions 2");
 await cluster.cli("produce events", numbered(0, 120).join("\n"));
-
-function shows(page, expected) {
-  const values = page.locator(".record > summary > :last-child");
-  return eventually(async () => assert.deepEqual(await values.allInnerTexts(), expected));
-}
 
 /** Produces through the form, and opens the new record. */
 async function produce(page, values) {
@@ -85,7 +81,7 @@ scenario("the filter finds decoded records, also live and in an export, and repo
   await cluster.cli("produce avro --raw", "\0\0\0\0\x63unknown schema");
   await see(page, "The filter could not decode 1 record");
   const lines = (await exported(page, { "File type": "jsonl" })).trimEnd().split("\n");
-  assert.deepEqual(lines.map((line) => JSON.parse(line).offset), [3, 0]);
+  assert.deepEqual(lines.map((line) => JSON.parse(line).offset), [0, 3]);
   await see(page, "The filter could not decode 1 of the others.");
   assert.equal(await exported(page, { "File type": "jsonl", "The filter searches": "" }), "");
   await page.goto("/topics/avro?filter=90009");
@@ -129,7 +125,7 @@ scenario("a long value is shortened in the list, and whole on its own page", asy
 scenario("an export continues beyond the page, with its position and filter, and with whole values", async (page) => {
   await page.goto("/topics/events?start=offset&offset=118&filter=event");
   const lines = (await exported(page, { "File type": "jsonl", "Most records": "1502" })).trimEnd().split("\n");
-  assert.deepEqual(lines.map((line) => JSON.parse(line).value.text), [...numbered(118, 2), ...numbered(1000, 1500)]);
+  assert.deepEqual(lines.map((line) => JSON.parse(line).value), [...numbered(118, 2), ...numbered(1000, 1500)]);
   await see(page, "Exported 1502 records. The topic has more.");
   await page.goto("/topics/formats");
   assert.match(await exported(page), /x the end/);

@@ -17,6 +17,7 @@ const DETAILS = [
   ["records", "/topics/orders", openRecord],
   ["binary", "/topics/thumbnails", openRecord],
   ["no-records", "/topics/returns"],
+  ["search", "/topics/orders?filter=e&limit=2"],
   ["produce", "/topics/orders", (page) => click(page, "Produce a record")],
   ["delete-topic", "/topics/orders", (page) => click(page, "Delete topic")],
   ["partitions", "/topics/orders/partitions"],

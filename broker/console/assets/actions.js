@@ -28,6 +28,18 @@ export function messageOf(error) {
   return reveal(message.replace(/^[a-z]+ /, (word) => word[0].toUpperCase() + word.slice(1)));
 }
 
+export class ApiError extends Error {
+  /**
+   * @param {number} status
+   * @param {{error?: string, records?: {error?: string}[]} | null} body
+   */
+  constructor(status, body) {
+    super(body?.error ?? `The node responded with status ${status}.`);
+    this.status = status;
+    this.records = body?.records ?? [];
+  }
+}
+
 /**
  * Calls the API. Throws an error with its message if the call fails.
  * @param {string} method
@@ -44,7 +56,7 @@ export async function send(method, path, body = {}) {
     throw new Error("The node is unreachable. If the request arrived, it may still take effect.");
   }
   const result = await response.json().catch(() => null);
-  if (!response.ok) throw new Error(result?.error ?? `The node responded with status ${response.status}.`);
+  if (!response.ok) throw new ApiError(response.status, result);
   if (!result) throw new Error("The response is incomplete, or is a proxy's own page. Reload this page.");
   return result;
 }

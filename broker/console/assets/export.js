@@ -51,22 +51,30 @@ export async function exportRecords(fields) {
   const dialog = find(document, "#export", HTMLDialogElement);
   const [path, query] = (fields.form.dataset.url ?? "").split("?");
   const parameters = new URLSearchParams(query);
-  if (fields.text("decode")) parameters.set("decode", "true");
   const isCsv = fields.text("type") === "csv";
-  const line = isCsv ? csvLine : (/** @type {unknown} */ record) => `${JSON.stringify(record)}\n`;
+  if (fields.data.get("decode") !== "") parameters.set("decode", "true");
+  if (!isCsv) parameters.set("export", "true");
   const limit = Number(fields.text("count"));
   // Excel reads a file as UTF-8 only if it starts with a byte order mark.
   let file = new Blob(isCsv ? [`\ufeff${COLUMNS}\r\n`] : []);
   let [count, scanned, undecoded, hasMore, isCancelled] = [0, 0, 0, true, false];
+  let [uncommitted, withoutJson] = [0, 0];
   dialog.addEventListener("close", () => (isCancelled = true), { once: true });
   while (hasMore && count < limit) {
     parameters.set("limit", String(Math.min(limit - count, PAGE_RECORDS)));
     const page = await send("GET", `${path}?${parameters}`);
     if (isCancelled) return;
     if (page.warnings.length > 0) throw new Error(`The export would be incomplete: ${page.warnings.join("; ")}.`);
-    file = new Blob([file, page.records.map(line).join("")]);
+    // An import would commit these records, and in the reverse order it would make a key's oldest value its latest.
+    const isKept = (/** @type {any} */ record) => isCsv || !["aborted", "pending"].includes(record.transaction);
+    /** @type {any[]} */
+    const records = page.records.filter(isKept);
+    const lines = records.map((record) => (isCsv ? csvLine(record) : `${record.line}\n`));
+    file = new Blob(!isCsv && page.next?.startsWith("b") ? [lines.reverse().join(""), file] : [file, lines.join("")]);
+    uncommitted += page.records.length - records.length;
+    withoutJson += records.filter((record) => !isCsv && record.value?.decode_error).length;
     if (file.size > MAX_MIB << 20) throw new Error(`The file exceeds ${MAX_MIB} MiB. The first ${count} records fit.`);
-    [count, scanned, hasMore] = [count + page.records.length, scanned + page.scanned, page.more];
+    [count, scanned, hasMore] = [count + records.length, scanned + page.scanned, page.more];
     undecoded += page.undecoded?.records ?? 0;
     find(dialog, "output", HTMLOutputElement).value = `Found ${count} of ${scanned} records searched.`;
     for (const name of ["from", "partition"]) parameters.delete(name);
@@ -74,8 +82,14 @@ export async function exportRecords(fields) {
   }
   save(file, `${fields.text("topic")}.${fields.text("type")}`);
   dialog.close();
-  const missed = undecoded > 0 ? ` The filter could not decode ${undecoded} of the others.` : "";
-  toast(`Exported ${count} record${count === 1 ? "" : "s"}.${missed}${hasMore ? " The topic has more." : ""}`);
+  const sentences = [
+    `Exported ${count} record${count === 1 ? "" : "s"}.`,
+    withoutJson && `${withoutJson} could not be decoded, and have only their bytes.`,
+    undecoded && `The filter could not decode ${undecoded} of the others.`,
+    uncommitted && `Left out ${uncommitted} of aborted or open transactions.`,
+    hasMore && "The topic has more.",
+  ];
+  toast(sentences.filter(Boolean).join(" "));
 }
 
 on("click", "#open-export", HTMLButtonElement, () => openDialog("export"));

@@ -33,23 +33,30 @@ export class Fields {
     return this.optional(name)?.split(",").map(Number);
   }
 
-  /**
-   * @param {string} name A field with a `key=value` on each line. Empty lines and comments are skipped.
-   * @returns {[string, string][]}
-   */
+  /** @param {string} name Empty lines and comments are skipped. */
+  lines(name) {
+    return this.text(name).split("\n").map((line) => line.trim()).filter((line) => line && !line.startsWith("#"));
+  }
+
+  /** @param {string} name A field with a `key=value` on each line. */
   pairs(name) {
-    const lines = this.text(name).split("\n").map((line) => line.trim());
-    return lines.filter((line) => line && !line.startsWith("#")).map((line) => {
-      const separator = line.indexOf("=");
-      if (separator < 1) throw new Error(`The line "${line}" is not of the form key=value.`);
-      return [line.slice(0, separator).trim(), line.slice(separator + 1).trim()];
-    });
+    return this.lines(name).map(pairOf);
   }
 
   /** @param {unknown} body What to send to the form's `data-url`. */
   send(body) {
     return send(this.form.dataset.method ?? "POST", this.form.dataset.url ?? "", body);
   }
+}
+
+/**
+ * @param {string} line
+ * @returns {[string, string]}
+ */
+export function pairOf(line) {
+  const separator = line.indexOf("=");
+  if (separator < 1) throw new Error(`The line "${line}" is not of the form key=value.`);
+  return [line.slice(0, separator).trim(), line.slice(separator + 1).trim()];
 }
 
 /**

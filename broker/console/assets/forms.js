@@ -6,25 +6,7 @@ import { find, on } from "./dom.js";
 import { exportRecords } from "./export.js";
 import { Fields, pathOf } from "./fields.js";
 import { resetOffsets } from "./offset_reset.js";
-
-/** @param {Fields} fields */
-function recordValue(fields) {
-  const value = fields.text("value");
-  switch (fields.text("format")) {
-    case "null":
-      return null;
-    case "base64":
-      return { base64: value.replace(/\s/g, "") };
-    case "json":
-      // Only checked: writing the parsed value would round large numbers.
-      try {
-        JSON.parse(value);
-      } catch (error) {
-        throw new Error(`The value is not valid JSON. ${messageOf(error)}`, { cause: error });
-      }
-  }
-  return value;
-}
+import { produce, resend } from "./record_form.js";
 
 /**
  * @param {Fields} fields
@@ -39,7 +21,11 @@ const HANDLERS = {
   confirm: (fields) => confirmAction(fields.text("typed")),
   "create-connector": createConnector,
   "edit-connector": editConnector,
+  "edit-letter": resend,
+  "edit-record": produce,
   export: exportRecords,
+  produce,
+  resend,
   "reset-offsets": resetOffsets,
 
   async login(fields) {
@@ -72,25 +58,6 @@ const HANDLERS = {
   async "edit-config"(fields) {
     await fields.send({ configs: { [fields.text("key")]: fields.text("value").trim() } });
     await finish(`Changed ${fields.text("key")}.`);
-  },
-
-  async produce(fields) {
-    const record = {
-      key: fields.text("key") || null,
-      value: recordValue(fields),
-      partition: fields.number("partition"),
-      headers: fields.pairs("headers").map(([key, value]) => ({ key, value })),
-    };
-    const [written] = (await fields.send({ records: [record] })).records;
-    await finish(`Produced to partition ${written.partition} at offset ${written.offset}.`);
-  },
-
-  async resend(fields) {
-    const offsets = fields.numbers("offsets") ?? [];
-    const records = fields.numbers("partitions")?.map((partition, index) => ({ partition, offset: offsets[index] }));
-    // The page lists the newest first, and they are sent in their original order.
-    await fields.send({ records: records?.reverse(), topic: fields.optional("topic") });
-    await finish(offsets.length === 1 ? "Sent the record again." : `Sent ${offsets.length} records again.`);
   },
 
   async "add-user"(fields) {

@@ -2,6 +2,7 @@
 
 import { find, flash, on } from "./dom.js";
 import { fetchPage } from "./live.js";
+import { addWarnings, endSearch } from "./search.js";
 
 const ROWS_KEPT = 300;
 const BATCH = 200;
@@ -28,20 +29,9 @@ function addRows(arrived) {
   }
 }
 
-/**
- * Shows the warnings of a later page, which stay until other ones arrive: the records that it missed do not return.
- * @param {HTMLElement} list
- * @param {HTMLElement} next
- */
-function showWarnings(list, next) {
-  const warnings = next.querySelectorAll(":scope > .notice");
-  if (warnings.length === 0) return;
-  for (const old of list.querySelectorAll(":scope > .notice, .empty")) old.remove();
-  list.prepend(...warnings);
-}
-
 /** @param {HTMLButtonElement} button */
 async function toggle(button) {
+  endSearch();
   const own = ++generation;
   const isFollowing = button.ariaPressed !== "true";
   const list = find(document, "#records", HTMLElement);
@@ -59,7 +49,7 @@ async function toggle(button) {
     if (next instanceof HTMLElement && next.dataset.next) {
       const isBehind = next.dataset.more === "true";
       list.dataset.follow = isBehind ? next.dataset.follow : next.dataset.next;
-      showWarnings(list, next);
+      addWarnings(list, next);
       addRows(next.querySelectorAll(".record"));
       progress.textContent = "Following.";
       find(document, "#skipped", HTMLElement).hidden &&= !isBehind;

@@ -30,6 +30,8 @@ mod plugins;
 mod produce;
 mod queues;
 mod records;
+mod registry;
+mod resend;
 mod rights;
 mod routes;
 mod schemas;
@@ -66,6 +68,8 @@ pub(crate) struct Api {
     scans: Semaphore,
     /// Bounds the threads that decode records, which can outlive their requests.
     decoders: Arc<Semaphore>,
+    /// The same for searches, which leave half of the cores to Kafka clients.
+    searchers: Arc<Semaphore>,
     queries: Semaphore,
     bodies: Bodies,
     node_history: Mutex<cluster::NodeHistory>,
@@ -82,6 +86,7 @@ impl Api {
         if access.settings().console_mode() != ConsoleMode::Off {
             agent.start_sampling();
         }
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Arc::new(Self {
             access,
             agent,
@@ -90,6 +95,7 @@ impl Api {
             followers: Semaphore::new(MAX_FOLLOWERS),
             scans: Semaphore::new(MAX_SCANS),
             decoders: Arc::new(Semaphore::new(MAX_SCANS)),
+            searchers: Arc::new(Semaphore::new((cores / 2).clamp(1, MAX_SCANS))),
             queries: Semaphore::new(MAX_QUERIES),
             bodies: Bodies::default(),
             node_history: Mutex::default(),

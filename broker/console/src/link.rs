@@ -160,7 +160,8 @@ impl Link {
                 ShareGroupDescribeRequest, DescribeShareGroupOffsetsRequest, AlterShareGroupOffsetsRequest,
                 ApiVersionsRequest, ProduceRequest, ListOffsetsRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
                 DescribeGroupsRequest, ConsumerGroupDescribeRequest, DeleteGroupsRequest, OffsetFetchRequest,
-                StreamsGroupDescribeRequest, OffsetCommitRequest, FetchRequest, ListConfigResourcesRequest
+                StreamsGroupDescribeRequest, OffsetCommitRequest, FetchRequest, ListConfigResourcesRequest,
+                InitProducerIdRequest, AddPartitionsToTxnRequest, EndTxnRequest
             ]
         }
         Err(ApiError::internal(format!("{api:?} is not relayed")))

@@ -53,30 +53,32 @@ export class Cluster {
   /** The address of the schema registry on node 1. */
   registryUrl;
   #firstPort;
+  #ids;
   #nodes = new Map();
   #clients = [];
   #settings;
 
   /** With `secure`, the cluster is that of `odeon secure init`: it has logins and ACLs. */
-  static async start({ secure = false, settings = [] } = {}) {
+  static async start({ secure = false, settings = [], ids = NODES } = {}) {
     const cluster = new Cluster();
+    cluster.#ids = ids;
     process.on("exit", () => cluster.stop());
     for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
     cluster.#settings = ["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", ...settings];
     cluster.#firstPort = await freePorts(12);
     fs.mkdirSync(cluster.file(""));
     if (secure) {
-      await cluster.#run(["secure", "init", "--hosts", cluster.#addresses]);
+      await cluster.#run(["secure", "init", "--hosts", cluster.addresses]);
       const client = fs.readFileSync(path.join(cluster.directory, "odeon-secure/admin.properties"), "utf8");
       cluster.admin = { username: "admin", password: client.match(/password="([^"]+)"/)[1] };
     }
     if (USES_PROXY) {
       if (!secure) cluster.#settings.push("odeon.http.console.open=true");
-      const ports = NODES.map((id) => [cluster.#port(id, 3), cluster.#port(id, 2)]);
+      const ports = ids.map((id) => [cluster.#port(id, 3), cluster.#port(id, 2)]);
       cluster.#clients.push(startProxy(cluster.directory, ports));
       await eventually(() => fetch(cluster.url()));
     }
-    await Promise.all(NODES.map((id) => cluster.startNode(id)));
+    await Promise.all(ids.map((id) => cluster.startNode(id)));
     return cluster;
   }
 
@@ -84,8 +86,8 @@ export class Cluster {
     return this.#firstPort + (id - 1) * 4 + offset;
   }
 
-  get #addresses() {
-    return NODES.map((id) => `127.0.0.1:${this.#port(id, 0)}`).join(",");
+  get addresses() {
+    return this.#ids.map((id) => `127.0.0.1:${this.#port(id, 0)}`).join(",");
   }
 
   /** The address of a node's console. */
@@ -102,7 +104,7 @@ export class Cluster {
   async startNode(id, ...settings) {
     const identity = this.admin
       ? ["--config", `odeon-secure/node-${id}/server.properties`]
-      : ["--cluster", this.#addresses, "--node", `${id}`];
+      : ["--cluster", this.addresses, "--node", `${id}`];
     const ports = ["--console", `127.0.0.1:${this.#port(id, 2)}`, "--connect", "127.0.0.1:0"];
     if (id === 1) ports.push("--registry", "127.0.0.1:0");
     const overrides = [...this.#settings, ...settings].flatMap((setting) => ["--set", setting]);
@@ -120,6 +122,10 @@ export class Cluster {
     throw new Error(`node ${id} did not start:\n${fs.readFileSync(log, "utf8")}`);
   }
 
+  pid(id) {
+    return this.#nodes.get(id).pid;
+  }
+
   async kill(id) {
     const node = this.#nodes.get(id);
     this.#nodes.delete(id);
@@ -134,7 +140,7 @@ export class Cluster {
 
   #withConnection(command) {
     if (command[0] === "dump-log") return command;
-    const address = command[0] === "connector" ? ["--url", this.connectUrl] : ["--bootstrap", this.#addresses];
+    const address = command[0] === "connector" ? ["--url", this.connectUrl] : ["--bootstrap", this.addresses];
     return [...command, ...address, ...(this.admin ? ["--command-config", "odeon-secure/admin.properties"] : [])];
   }
 

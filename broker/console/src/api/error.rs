@@ -90,7 +90,10 @@ impl From<ClientError> for ApiError {
 fn status_of(code: ErrorCode) -> u16 {
     use ErrorCode::*;
     match code {
-        TopicAuthorizationFailed | GroupAuthorizationFailed | ClusterAuthorizationFailed => 403,
+        TopicAuthorizationFailed
+        | GroupAuthorizationFailed
+        | ClusterAuthorizationFailed
+        | TransactionalIdAuthorizationFailed => 403,
         UnknownTopicOrPartition | UnknownTopicId | GroupIdNotFound | ResourceNotFound => 404,
         TopicAlreadyExists
         | NonEmptyGroup

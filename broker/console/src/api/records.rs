@@ -14,20 +14,19 @@ use serde_json::{Value, json};
 
 use super::offsets::{END, Leaders, START};
 use super::target::{DEFAULT_ITEMS, MAX_ITEMS};
-use super::{ApiError, Call, MAX_FOLLOWERS, Outcome, dead_letters, schemas};
+use super::{ApiError, Call, MAX_FOLLOWERS, Outcome, dead_letters, registry, schemas};
 
 mod batches;
 mod decode;
-mod filter;
 mod position;
 mod render;
 mod scan;
+mod search;
 
-use decode::Decoder;
-use filter::Filter;
 pub(super) use position::Place;
 use position::{Cursor, MAX_PARTITIONS};
 use scan::{Need, Scan};
+use search::{Decoding, Search};
 
 /// The last version that names topics.
 const FETCH_VERSION: i16 = 12;
@@ -35,8 +34,6 @@ const FETCH_VERSION: i16 = 12;
 const FETCH_BYTES: i32 = 4 << 20;
 /// A scan makes no further fetch after this time, and decodes no further partition after twice this time.
 const SCAN_TIME: Duration = Duration::from_secs(3);
-/// How long a filter waits for the schema registry in all. The rest of [`SCAN_TIME`] is left for the stored bytes.
-const REGISTRY_TIME: Duration = Duration::from_secs(2);
 /// The most headers that are returned of one record.
 const MAX_HEADERS: usize = 10_000;
 const MAX_WAIT_MS: usize = 30_000;
@@ -49,6 +46,8 @@ pub(super) struct Reader<'a> {
     topic: &'a str,
     limit: usize,
     is_committed: bool,
+    /// The offsets before this time are not read.
+    since_ms: Option<i64>,
 }
 
 /// The records of one response.
@@ -75,20 +74,24 @@ pub(super) async fn read(
     let target = &call.target;
     let mut isolations = ["read_uncommitted", "read_committed"];
     isolations.rotate_left(is_committed_by_default.into());
+    let query = search::query(target)?;
     let reader = Reader {
+        since_ms: query.since_ms,
         limit: (target.number("limit", 1..=MAX_ITEMS)?).unwrap_or(DEFAULT_ITEMS),
         is_committed: target.choice("isolation", &isolations)? == "read_committed",
         ..Reader::new(call, topic)?
     };
     let truncate = target.number("truncate", 0..=i32::MAX as usize)?;
     let max_bytes = truncate.unwrap_or(usize::MAX);
-    let decodes = target.flag("decode")? && schemas::has_topic(call);
-    let needle = target.needle("filter")?;
-    let filter = (!needle.is_empty()).then(|| {
-        let decoder = decodes.then(|| Decoder::of(call, topic, REGISTRY_TIME));
-        let clock = call.gateway().node.clock.clone();
-        Filter::new(needle, decoder.map(|decoder| (decoder, clock)))
-    });
+    let (decodes, exports) = (target.flag("decode")?, target.flag("export")?);
+    if exports && truncate.is_some() {
+        return Err(ApiError::invalid("export needs whole records, so it excludes truncate"));
+    }
+    let decoding = match decodes || query.key.is_some() || !query.fields.is_empty() {
+        true => Decoding::of(call, topic),
+        false => Decoding::Off,
+    };
+    let filter = (!query.is_empty()).then(|| Search::new(&query, decoding)).transpose()?;
     let wait_ms = target.number("wait_ms", 0..=MAX_WAIT_MS)?.unwrap_or(0);
     let cursor = Box::pin(reader.first_cursor()).await?;
     let wait = Duration::from_millis(wait_ms as u64);
@@ -111,8 +114,13 @@ pub(super) async fn read(
         render::record_json(*partition, found, max_bytes)
     });
     let mut records: Vec<Value> = records.collect();
-    if decodes {
+    if decodes && schemas::has_topic(call) {
         decode::add_decoded(call, topic, &scan.taken, &mut records, max_bytes).await;
+    }
+    if exports {
+        for (json, (partition, found)) in records.iter_mut().zip(&scan.taken) {
+            json["line"] = render::line(topic, *partition, &found.record, json)?.into();
+        }
     }
     let records = records
         .into_iter()
@@ -123,6 +131,7 @@ pub(super) async fn read(
         "follow": follow.to_string(),
         "more": scan.has_more(),
         "scanned": scan.scanned_records,
+        "remaining": scan.remaining(),
         "undecoded": undecoded.map(|(records, reason)| json!({"records": records, "reason": reason})),
     });
     page["records"] = records.collect();
@@ -137,7 +146,7 @@ impl<'a> Reader<'a> {
             let what = format!("read topic '{topic}'");
             return Err(ApiError::of_code(what, ErrorCode::TopicAuthorizationFailed));
         }
-        Ok(Self { call, topic, limit: 1, is_committed: true })
+        Ok(Self { call, topic, limit: 1, is_committed: true, since_ms: None })
     }
 
     /// Returns the record at an offset.
@@ -235,7 +244,7 @@ impl<'a> Reader<'a> {
     async fn wait_for_page(
         &self,
         mut cursor: Cursor,
-        mut filter: Option<Filter>,
+        mut filter: Option<Search>,
         wait: Duration,
     ) -> Result<Page, ApiError> {
         let clock = &self.call.gateway().node.clock;
@@ -257,11 +266,19 @@ impl<'a> Reader<'a> {
         }
     }
 
-    async fn page(&self, cursor: &Cursor, filter: Option<Filter>) -> Result<Page, ApiError> {
+    async fn page(&self, cursor: &Cursor, filter: Option<Search>) -> Result<Page, ApiError> {
         let (call, topic) = (self.call, self.call.topic(self.topic).await?);
         let leaders = self.leaders(&topic, &cursor.offsets.keys().copied().collect()).await?;
         let ends = leaders.offsets(call, END, self.is_committed);
-        let ((starts, stable), ends) = join(leaders.bounds(call, true), Box::pin(ends)).await;
+        let ((mut starts, stable), ends) = join(leaders.bounds(call, true), Box::pin(ends)).await;
+        if let Some(since_ms) = self.since_ms {
+            for (one, offset) in Box::pin(leaders.offsets(call, since_ms, self.is_committed)).await
+            {
+                if let (Some(start), Some(&end)) = (starts.get_mut(&one), ends.get(&one)) {
+                    *start = if offset < 0 { end } else { offset.min(end) };
+                }
+            }
+        }
         let stable = if self.is_committed { &ends } else { &stable };
         let bounds: BTreeMap<_, _> = (starts.iter())
             .filter_map(|(one, start)| {
@@ -333,13 +350,13 @@ impl<'a> Reader<'a> {
                 if scan.is_spent() || is_late {
                     continue;
                 }
-                let decodes = scan.filter.as_ref().is_some_and(Filter::decodes);
+                let is_search = scan.filter.is_some();
                 let mut moved = std::mem::take(scan);
                 let absorb = move || (moved.absorb(index, batches, aborted), moved);
                 let error;
-                (error, *scan) = match decodes {
-                    // Waiting for the registry must not take a turn from the producers' decompression.
-                    true => Box::pin(decode::run(self.call, absorb)).await,
+                (error, *scan) = match is_search {
+                    // A search must not take a turn from the producers' decompression.
+                    true => Box::pin(registry::run(&self.call.api.searchers, absorb)).await,
                     false => Box::pin(gateway.decompress(Job::Small, absorb)).await,
                 };
                 if let Some(error) = error {

@@ -54,6 +54,7 @@ pub(super) fn check(call: &Call, segments: &[&str]) -> Result<(), ApiError> {
         ["topics", name, "partitions"] => topic(Operation::Alter, name),
         ["topics", name, "configs"] => topic(Operation::AlterConfigs, name),
         ["topics", name, "records"] => topic(Operation::Write, name),
+        ["topics", name, "records", "resend"] => topic(Operation::Read, name),
         ["calls", name, _] => topic(Operation::Write, &format!("{name}-commands")),
         // This is enough for the preview of a reset.
         ["groups", id, ..] => group(Operation::Describe, id),

@@ -5,13 +5,14 @@ use odeon_streams_pending::Action;
 
 use super::{
     ApiError, Call, Outcome, acls, cluster, connectors, dead_letters, durable, groups, plugins,
-    produce, records, rights, schemas, session, topics, users,
+    produce, records, resend, rights, schemas, session, topics, users,
 };
 use crate::bodies::{MAX_PARSED_BYTES, parsed_bytes};
 
 const LIST: &str = "search page per_page";
 const SORTED_LIST: &str = "search page per_page sort";
-const RECORDS: &str = "from partition cursor limit filter wait_ms truncate isolation decode";
+const RECORDS: &str = "from partition cursor limit filter key header field since until \
+                       wait_ms truncate isolation decode export";
 
 pub(super) async fn route(call: &Call) -> Outcome {
     let segments: Vec<&str> = call.target.segments.iter().map(String::as_str).collect();
@@ -42,7 +43,9 @@ pub(super) async fn route(call: &Call) -> Outcome {
         // The JSON values of records stay text, so their number needs no limit.
         ["topics", _, "records"] => parsed_bytes(&call.body).min(MAX_PARSED_BYTES),
         // The handler holds the dead letters that it has read.
-        ["connectors", _, "dead-letters", _] => parsed_bytes(&call.body).max(MAX_PARSED_BYTES),
+        ["connectors", _, "dead-letters", _] | ["topics", _, "records", _] => {
+            parsed_bytes(&call.body).max(MAX_PARSED_BYTES)
+        }
         _ => parsed_bytes(&call.body),
     };
     let _memory = call.api.bodies.admit(bytes).await?;
@@ -84,6 +87,7 @@ fn find<'a>(
         ("PATCH", ["topics", name, "configs"]) => ("", topics::alter_configs(call, name).boxed_local()),
         ("GET", ["topics", name, "records"]) => (RECORDS, records::list(call, name).boxed_local()),
         ("POST", ["topics", name, "records"]) => ("", produce::produce(call, name).boxed_local()),
+        ("POST", ["topics", name, "records", "resend"]) => ("", resend::from_topic(call, name).boxed_local()),
 
         ("GET", ["schemas"]) => (LIST, schemas::list(call).boxed_local()),
         ("GET", ["schemas", subject]) => ("version compare", schemas::describe(call, subject).boxed_local()),

@@ -34,6 +34,7 @@ pub(super) const TEMPLATES: &[(&str, &str)] = files! {
     "parts/connector_form.html",
     "parts/forms.html",
     "parts/groups.html",
+    "parts/record_forms.html",
     "parts/records.html",
     "plugin.html",
     "plugins.html",
@@ -66,8 +67,10 @@ const ASSETS: &[(&str, &str)] = files! {
     "live.js",
     "logo.svg",
     "offset_reset.js",
+    "record_form.js",
     "records.css",
     "records.js",
+    "search.js",
     "theme.js",
 };
 

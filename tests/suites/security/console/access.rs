@@ -19,6 +19,7 @@ fn changes() -> Vec<(&'static str, &'static str, Value)> {
         ("POST", "/topics/orders/partitions", json!({"count": 9})),
         ("PATCH", "/topics/orders/configs", json!({"configs": {"retention.ms": 1}})),
         ("POST", "/topics/orders/records", json!({"records": [{}]})),
+        ("POST", "/topics/orders/records/resend", letters.clone()),
         ("DELETE", "/groups/billing", Value::Null),
         ("DELETE", "/groups/billing/offsets?topic=orders", Value::Null),
         ("POST", "/groups/billing/reset", json!({"to": "end"})),

@@ -67,6 +67,7 @@ async fn a_connector_is_managed_without_showing_secrets_and_its_dead_letter_is_s
     let at = |offset| json!({"records": [{"partition": 0, "offset": offset}]});
     assert_eq!(api.status("POST", &resend, at(7)).await, 404);
     assert_eq!(api.post(&resend, at(0)).await["records"][0]["offset"], 1);
+    assert_eq!(api.status("POST", &resend, at(0)).await, 409);
     let resent = &api.get("/topics/orders/records").await["records"][0];
     assert_eq!(column(&resent["headers"], "/key"), json!(["own"]));
     api.post(&format!("{path}/resume"), json!({})).await;

@@ -33,6 +33,7 @@ async fn records_of_all_nodes_are_browsed_filtered_and_followed() {
         ("from=2&partition=1".to_owned(), json!(["V7", "V10"])),
         (format!("from=@{}", start_ms + 10), json!(["V10", "V11"])),
         ("filter=v1".to_owned(), json!(["V11", "V10", "V1"])),
+        (format!("since=@{}&until=@{}", start_ms + 4, start_ms + 6), json!(["V5", "V4"])),
         ("from=end&wait_ms=10".to_owned(), json!([])),
     ] {
         assert_eq!(values(&read(&query).await), expected, "{query}");

@@ -2,10 +2,14 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use odeon_model::PartitionId;
+use odeon_record_tools::lines;
+use odeon_records::RecordView;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::MAX_HEADERS;
 use super::scan::Found;
+use crate::api::ApiError;
 
 pub(super) fn record_json(partition: PartitionId, found: &Found, max_bytes: usize) -> Value {
     let record = &found.record;
@@ -24,6 +28,31 @@ pub(super) fn record_json(partition: PartitionId, found: &Found, max_bytes: usiz
         ("value", data(record.value.as_deref())),
         ("headers", headers.collect()),
     ])
+}
+
+/// The record's line of an export. `shown` is its JSON, whose decoded parts are added with all their digits.
+pub(super) fn line(
+    topic: &str,
+    partition: PartitionId,
+    record: &RecordView,
+    shown: &Value,
+) -> Result<String, ApiError> {
+    if crate::secrets::is_hidden(record) {
+        return Err(ApiError::new(
+            409,
+            "a connector's configuration is hidden, so it cannot be exported",
+        ));
+    }
+    let mut line = lines::to_json(topic, partition, record.offset, record.into()).to_string();
+    for part in ["key", "value"] {
+        let decoded = shown[part]["decoded"]["text"].as_str();
+        if let Some(json) = decoded.filter(|json| serde_json::from_str::<IgnoredAny>(json).is_ok())
+        {
+            let member = format!(r#","{part}_decoded":{}"#, json.replace(['\r', '\n'], " "));
+            line.insert_str(line.len() - 1, &member);
+        }
+    }
+    Ok(line)
 }
 
 /// Renders a key, a value, their decoded JSON or a header's value.

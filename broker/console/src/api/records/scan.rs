@@ -16,8 +16,8 @@ use odeon_protocol::messages::fetch_response::AbortedTransaction;
 use odeon_records::{RecordView, RecordsError};
 
 use super::batches::{self, Batch, Transaction};
-use super::filter::Filter;
 use super::position::Cursor;
+use super::search::Search;
 
 /// The bytes that one request examines.
 const MAX_SCANNED_BYTES: usize = 32 << 20;
@@ -53,6 +53,7 @@ struct Lane {
     /// In the order of output.
     buffer: VecDeque<Found>,
     has_failed: bool,
+    fetched_bytes: usize,
 }
 
 /// A fetch that a lane needs.
@@ -70,7 +71,7 @@ pub(super) struct Scan {
     is_backward: bool,
     pub(super) shows_aborted: bool,
     limit: usize,
-    pub(super) filter: Option<Filter>,
+    pub(super) filter: Option<Search>,
     lanes: BTreeMap<PartitionId, Lane>,
     /// The cursor's offsets of partitions whose leader did not report their bounds.
     unavailable: BTreeMap<PartitionId, i64>,
@@ -86,7 +87,7 @@ impl Scan {
         cursor: &Cursor,
         bounds: &BTreeMap<PartitionId, [i64; 3]>,
         limit: usize,
-        filter: Option<Filter>,
+        filter: Option<Search>,
     ) -> Self {
         let (mut lanes, mut unavailable) = (BTreeMap::new(), BTreeMap::new());
         let count = bounds.len().max(1);
@@ -108,6 +109,7 @@ impl Scan {
                 fetch_bytes: (MAX_PARTITION_BYTES / count).max(MIN_PARTITION_BYTES),
                 buffer: VecDeque::new(),
                 has_failed: false,
+                fetched_bytes: 0,
             };
             lanes.insert(partition, lane);
         }
@@ -132,7 +134,7 @@ impl Scan {
     /// Takes the records that are certain to come next, and returns the fetches to make. None means that it is done.
     pub(super) fn advance(&mut self) -> Vec<Need> {
         while !self.is_full() && !self.is_spent() {
-            let needs: Vec<_> = (self.lanes.iter())
+            let mut needs: Vec<_> = (self.lanes.iter())
                 .filter(|(_, lane)| lane.buffer.is_empty() && !lane.has_failed)
                 .filter(|(_, lane)| lane.has_unscanned(self.is_backward))
                 .map(|(&partition, lane)| Need {
@@ -142,6 +144,8 @@ impl Scan {
                     is_stable: lane.fetch_offset(self.is_backward) < lane.stable,
                 })
                 .collect();
+            // A response has room only for its first partitions, so they take turns.
+            needs.sort_by_key(|need| self.lanes[&need.partition].fetched_bytes);
             if !needs.is_empty() || !self.take_one() {
                 return needs;
             }
@@ -185,11 +189,12 @@ impl Scan {
         let mut lane = self.lanes.remove(&partition)?;
         let (batches, corruption) = batches::split(batches, aborted, self.shows_aborted);
         lane.has_failed = corruption.is_some();
+        lane.fetched_bytes += batches.iter().map(Batch::size_bytes).sum::<usize>();
         let failure = match self.is_backward {
             true => self.read_backward(&mut lane, &batches),
             false => self.read_forward(&mut lane, &batches),
         };
-        lane.fetch_bytes = (lane.fetch_bytes * 4).min(MAX_PARTITION_BYTES);
+        lane.fetch_bytes = lane.next_fetch_bytes();
         self.lanes.insert(partition, lane);
         corruption.or(failure)
     }
@@ -224,6 +229,8 @@ impl Scan {
             }
             return None;
         }
+        // The first batch is decoded from its start anyway.
+        let window = window.start.min(batches[0].offsets.start).max(lane.start)..window.end;
         let mut failure = None;
         for batch in batches.iter().rev().filter(|one| one.offsets.start < window.end) {
             let room = self.limit - lane.buffer.len();
@@ -237,7 +244,13 @@ impl Scan {
                 return failure;
             }
         }
-        (lane.position, lane.window) = (window.start, lane.window.saturating_mul(4));
+        let grown = (window.end - window.start).saturating_mul(4);
+        lane.position = window.start;
+        lane.window = match batches[0].offsets.start < window.end {
+            true => grown.min(offsets_in(lane.next_fetch_bytes(), batches)),
+            // Compaction has left a gap.
+            false => grown,
+        };
         failure
     }
 
@@ -248,15 +261,13 @@ impl Scan {
         offsets: Range<i64>,
         room: usize,
     ) -> (VecDeque<Found>, Option<RecordsError>) {
-        let (mut found, mut scratch, mut bytes) = (VecDeque::new(), Vec::new(), 0);
-        let mut headers = 0;
+        let (mut found, mut headers, mut bytes) = (VecDeque::new(), 0, 0);
         let decoded = batch.decode(MAX_SCANNED_BYTES, &mut |record| {
             bytes += weight(&record);
             let continues = record.offset + 1 < offsets.end;
             if offsets.contains(&record.offset) {
                 self.scanned_records += 1;
-                if (self.filter.as_mut()).is_none_or(|filter| filter.matches(&record, &mut scratch))
-                {
+                if (self.filter.as_mut()).is_none_or(|filter| filter.matches(&record)) {
                     headers += record.headers.len();
                     found.push_back(Found { record, transaction: batch.transaction });
                 }
@@ -280,28 +291,42 @@ impl Scan {
     /// Whether the scan has examined as much as it may.
     pub(super) fn is_spent(&self) -> bool {
         self.scanned_bytes >= MAX_SCANNED_BYTES
-            || self.filter.as_ref().is_some_and(Filter::is_spent)
+            || self.filter.as_ref().is_some_and(Search::is_spent)
     }
 
     /// Whether any partition has records after those that were taken.
     pub(super) fn has_more(&self) -> bool {
-        let mut lanes = self.lanes.values();
-        lanes.any(|lane| !lane.buffer.is_empty() || lane.has_unscanned(self.is_backward))
+        self.remaining() > 0
+    }
+
+    /// The number of offsets after the cursor, in the partitions that can be read.
+    pub(super) fn remaining(&self) -> i64 {
+        let remaining = self.lanes.values().map(|lane| match self.is_backward {
+            true => lane.cursor(true) - lane.start,
+            false => lane.end - lane.cursor(false),
+        });
+        remaining.fold(0, |sum, one| sum.saturating_add(one.max(0)))
     }
 
     /// Where to continue after the records that were taken.
     pub(super) fn cursor(&self) -> Cursor {
         let mut offsets = self.unavailable.clone();
-        offsets.extend(self.lanes.iter().map(|(&partition, lane)| {
-            let head = lane.buffer.front();
-            let before_head = head.map(|head| head.record.offset + i64::from(self.is_backward));
-            (partition, before_head.unwrap_or(lane.position))
-        }));
+        offsets
+            .extend(self.lanes.iter().map(|(&index, lane)| (index, lane.cursor(self.is_backward))));
         Cursor { is_backward: self.is_backward, offsets }
     }
 }
 
 impl Lane {
+    fn cursor(&self, is_backward: bool) -> i64 {
+        let head = self.buffer.front();
+        head.map_or(self.position, |head| head.record.offset + i64::from(is_backward))
+    }
+
+    fn next_fetch_bytes(&self) -> usize {
+        (self.fetch_bytes * 4).min(MAX_PARTITION_BYTES)
+    }
+
     fn has_unscanned(&self, is_backward: bool) -> bool {
         match is_backward {
             true => self.position > self.start,
@@ -317,6 +342,15 @@ impl Lane {
             false => self.position,
         }
     }
+}
+
+/// Estimates the window that a fetch covers, if its batches resemble these. A fetch that falls short is wasted.
+fn offsets_in(fetch_bytes: usize, batches: &[Batch]) -> i64 {
+    let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return 1 };
+    let bytes: usize = batches.iter().map(Batch::size_bytes).sum();
+    // A fetch starts up to one batch before its offset.
+    let room = (fetch_bytes / 8 * 7).saturating_sub(bytes / batches.len());
+    ((last.offsets.end - first.offsets.start).saturating_mul(room as i64) / bytes as i64).max(1)
 }
 
 fn weight(record: &RecordView) -> usize {

@@ -1,8 +1,10 @@
 use odeon_kernel::Rng;
+use odeon_record_tools::filter::Query;
 use odeon_records::BatchBuilder;
 
 use super::*;
 use crate::api::offsets::{END, START};
+use crate::api::records::search::Decoding;
 
 /// A partition's batches, each with the offset after it.
 type Log = Vec<(i64, Vec<u8>)>;
@@ -32,12 +34,16 @@ fn logs(rng: &Rng, value_bytes: usize) -> (Vec<Log>, Vec<Written>) {
     (logs, all)
 }
 
+fn search(text: &str) -> Search {
+    Search::new(&Query { text: Some(text.to_owned()), ..Query::default() }, Decoding::Off).unwrap()
+}
+
 /// One request, against a broker that returns a first batch whole and cuts the others at the limit.
 fn page(logs: &[Log], cursor: &Cursor, limit: usize, filter: &str) -> Scan {
     let end = |log: &Log| log.last().map_or(0, |(next, _)| *next);
     let stable = |log: &Log| log.get(log.len() / 2).map_or(0, |(next, _)| *next);
     let bounds = (0..).zip(logs).map(|(index, log)| (index, [0, stable(log), end(log)]));
-    let filter = (!filter.is_empty()).then(|| Filter::new(filter, None));
+    let filter = (!filter.is_empty()).then(|| search(filter));
     let mut scan = Scan::new(cursor, &bounds.collect(), limit, filter);
     for _round in 0..1_000 {
         let needs = scan.advance();
@@ -111,7 +117,7 @@ fn a_filter_without_matches_stops_at_the_limit_and_can_continue() {
         (offset + 1, batch.build().unwrap())
     };
     let cursor = Cursor::parse("f0:0").unwrap();
-    let filter = Some(Filter::new("needle", None));
+    let filter = Some(search("needle"));
     let mut scan = Scan::new(&cursor, &[(0, [0, 0, 1_000])].into(), 50, filter);
     scan.scanned_bytes = MAX_SCANNED_BYTES - 2_000_000;
     while let [need] = scan.advance()[..] {
@@ -119,4 +125,19 @@ fn a_filter_without_matches_stops_at_the_limit_and_can_continue() {
     }
     assert!(scan.is_spent() && scan.has_more());
     assert_eq!(scan.cursor().to_string(), "f0:3");
+    assert_eq!(scan.remaining(), 997);
+}
+
+#[test]
+fn a_backward_search_examines_each_batch_once() {
+    let batch = |index: i64| {
+        let mut batch = BatchBuilder::new().base_offset(index * 10);
+        for _ in 0..10 {
+            batch.push(0, None, Some(&[b'x'; 10_000]), &[]).unwrap();
+        }
+        (index * 10 + 10, batch.build().unwrap())
+    };
+    let scan = page(&[(0..50).map(batch).collect()], &Cursor::parse("b0:-1").unwrap(), 5, "needle");
+    assert_eq!((scan.scanned_records, scan.remaining()), (500, 0));
+    assert!(scan.scanned_bytes < 5_100_000, "{}", scan.scanned_bytes);
 }
