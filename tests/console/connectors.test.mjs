@@ -127,12 +127,12 @@ scenario("a connector is restarted and deleted", async (page) => {
   await see(page, "No connectors yet");
 });
 
-scenario("a sink with a pattern that fails at its first record has a lag, and its group's is unknown", async (page) => {
+scenario("a sink with a pattern that fails at its first record has a lag, and so has its group", async (page) => {
   await cluster.cli("topic create returns --partitions 1");
   await cluster.cli("produce returns", "not json\n".repeat(42));
   await cluster.addFileSink("stuck", { "topics.regex": "ret.*" });
   await page.goto("/connectors/stuck");
   await see(page.locator(".stats > div", { hasText: "Lag" }), "42");
   await page.goto("/groups/connect-stuck");
-  await see(page, "lag unknown");
+  await see(page, "lag 42");
 });
