@@ -77,6 +77,8 @@ try {
   };
   const p99 = async () => JSON.parse(await cluster.cli(PRODUCER)).produce.latency_ms.p99;
 
+  // The first run may overlap the writing of the loaded records to disk.
+  await p99();
   const [p99Before, memoryBefore] = [await p99(), memory("VmRSS")];
   // Resets the peak.
   fs.writeFileSync(`/proc/${cluster.pid(1)}/clear_refs`, "5");
