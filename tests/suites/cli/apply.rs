@@ -86,6 +86,11 @@ fn the_export_of_a_secured_cluster_recreates_it_and_a_new_password_is_drift() {
     let own = "users: {admin: {password: {env: USER_CI_PASSWORD}}}";
     assert!(target.run("apply f.yaml --execute --json", own, 1).contains("your own password"));
 
+    let pair = r#"schemas: {subjects: {y: {versions: [
+        {type: avro, schema: '"string"'}, {type: avro, schema: '"int"'}]}}}"#;
+    assert!(target.run("apply f.yaml --json", pair, 1).contains("incompatible"));
+    target.run("apply f.yaml", &pair.replace("versions", "compatibility: NONE, versions"), 3);
+
     let (prune, empty) =
         ("apply f.yaml --prune --execute", "{topics: {}, users: {}, acls: [], connectors: {}}");
     assert!(target.run(prune, empty, 1).contains("needs --allow wider-access"));
@@ -121,4 +126,17 @@ fn nothing_changes_until_the_whole_plan_is_valid_and_allowed() {
     apply(advice.rsplit_once(", add ").unwrap().1, risky, 0);
     assert_eq!(apply("", risky, 0), "No changes.\n");
     assert_eq!(shell.json("topic describe old --json")[0]["configs"]["retention.ms"], "3600000");
+}
+
+#[test]
+fn a_password_that_cannot_be_compared_needs_a_choice() {
+    let (shell, home) = (Shell::new(), TempDir::new().unwrap());
+    let path = home.path().join("f.yaml");
+    std::fs::write(&path, "users: {ci: {password: {file: secret}}}").unwrap();
+    std::fs::write(home.path().join("secret"), "hunter2").unwrap();
+    let apply = format!("apply {} --execute", path.display());
+    shell.ok(&apply, "");
+    assert!(shell.fails(&apply, 1).contains("add --keep-passwords or --reset-passwords"));
+    assert_eq!(shell.ok(&format!("{apply} --keep-passwords"), ""), "");
+    assert!(shell.ok(&format!("{apply} --reset-passwords"), "").contains("update user ci"));
 }

@@ -19,6 +19,7 @@ mod topics;
 pub(super) struct Options {
     pub(super) prune: bool,
     pub(super) reset_passwords: bool,
+    pub(super) keep_passwords: bool,
 }
 
 #[derive(Default)]
@@ -57,6 +58,7 @@ pub(super) fn plan(desired: &State, observed: &Observed, options: Options) -> Pl
     planner.remove_passwords();
     planner.remove_acls();
     planner.protect_caller();
+    planner.protect_brokers();
     let Planner { mut plan, unlisted, .. } = planner;
     if !unlisted.is_empty() {
         let counts: Vec<_> = unlisted.iter().map(|(kind, number)| count(number, kind)).collect();
@@ -95,6 +97,10 @@ impl Planner<'_> {
             );
             edits.retain(|_, (_, to)| to.is_some() || self.prunes(Section::Quotas, "quota"));
             if !edits.is_empty() {
+                if self.observed.is_mirror_target {
+                    let note = "a mirror with sync.quotas=true reverts the quotas that its source also has";
+                    self.plan.notes.push(note.to_owned());
+                }
                 self.plan.changes.push(Change::SetQuotas { entity: entity.clone(), edits });
             }
         }
@@ -138,6 +144,16 @@ impl Planner<'_> {
 
     /// A connector stops before it gets its new configuration, and resumes after that.
     fn update_connector(&mut self, name: &str, old: &Connector, new: &Connector) {
+        let mut new = new.clone();
+        for (key, value) in &old.config {
+            if !new.config.contains_key(key)
+                && !self.prunes(Section::Connectors, "connector setting")
+            {
+                new.config.insert(key.clone(), value.clone());
+                // An earlier file may have given it as a secret.
+                new.secrets.insert(key.clone());
+            }
+        }
         let edits = differences(&old.config, &new.config);
         let state = new.state.clone().filter(|_| new.state != old.state);
         let mut changes = [
