@@ -98,6 +98,7 @@ pub(super) async fn read(
     let Page { mut scan, follow } = Box::pin(reader.wait_for_page(cursor, filter, wait)).await?;
     let filter = scan.filter.take();
     let (undecoded, failure) = filter.map_or((None, None), |one| (one.undecoded, one.failure));
+    let undecoded = undecoded.filter(|(records, _)| *records > 0);
     if let Some(reason) = failure {
         call.warn(format!(
             "the filter may have missed records, because it could not decode them: {reason}"

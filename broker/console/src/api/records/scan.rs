@@ -38,6 +38,15 @@ const MIN_PARTITION_BYTES: usize = 16 << 10;
 pub(super) struct Found {
     pub(super) record: RecordView,
     pub(super) transaction: Option<Transaction>,
+    /// The lane's records that come before this one in the order of output.
+    before: Counts,
+}
+
+/// Numbers of records. A response counts only those before its cursor, because the next request examines the others.
+#[derive(Debug, Default, Clone, Copy)]
+struct Counts {
+    scanned: u64,
+    undecoded: u64,
 }
 
 #[derive(Debug)]
@@ -47,6 +56,8 @@ struct Lane {
     end: i64,
     /// The boundary between what has been scanned and what has not.
     position: i64,
+    /// The records up to `position`.
+    counts: Counts,
     /// When reading backwards, how many offsets the next fetch covers.
     window: i64,
     fetch_bytes: usize,
@@ -107,6 +118,7 @@ impl Scan {
                 },
                 window: (2 * limit / count).clamp(1, limit) as i64,
                 fetch_bytes: (MAX_PARTITION_BYTES / count).max(MIN_PARTITION_BYTES),
+                counts: Counts::default(),
                 buffer: VecDeque::new(),
                 has_failed: false,
                 fetched_bytes: 0,
@@ -156,6 +168,14 @@ impl Scan {
     /// Takes what is buffered, although a lane that has not been read far enough may have records that come first.
     pub(super) fn finish(&mut self) {
         while !self.is_full() && self.take_one() {}
+        self.scanned_records = 0;
+        for lane in self.lanes.values() {
+            let counts = lane.buffer.front().map_or(lane.counts, |head| head.before);
+            self.scanned_records += counts.scanned;
+            if let Some((count, _)) = self.filter.as_mut().and_then(|one| one.undecoded.as_mut()) {
+                *count += counts.undecoded;
+            }
+        }
     }
 
     fn take_one(&mut self) -> bool {
@@ -203,7 +223,7 @@ impl Scan {
         let mut failure = None;
         for batch in batches {
             let offsets = lane.position..lane.end;
-            let (found, error) = self.matches_in(batch, offsets, self.limit - lane.buffer.len());
+            let (found, error) = self.matches_in(batch, offsets, lane);
             failure = failure.or(error);
             lane.buffer.extend(found);
             if let Some(last) = lane.buffer.get(self.limit - 1) {
@@ -233,8 +253,7 @@ impl Scan {
         let window = window.start.min(batches[0].offsets.start).max(lane.start)..window.end;
         let mut failure = None;
         for batch in batches.iter().rev().filter(|one| one.offsets.start < window.end) {
-            let room = self.limit - lane.buffer.len();
-            let (found, error) = self.matches_in(batch, window.clone(), room);
+            let (found, error) = self.matches_in(batch, window.clone(), lane);
             failure = failure.or(error);
             lane.buffer.extend(found.into_iter().rev());
             let last = lane.buffer.get(self.limit - 1);
@@ -254,23 +273,28 @@ impl Scan {
         failure
     }
 
-    /// The matching records of a batch at `offsets`: the first `room`, or the last when reading backwards.
+    /// The matching records of a batch at `offsets`: the first that fit the lane, or the last when reading backwards.
     fn matches_in(
         &mut self,
         batch: &Batch,
         offsets: Range<i64>,
-        room: usize,
+        lane: &mut Lane,
     ) -> (VecDeque<Found>, Option<RecordsError>) {
         let (mut found, mut headers, mut bytes) = (VecDeque::new(), 0, 0);
+        let (room, start) = (self.limit - lane.buffer.len(), lane.counts);
+        let mut end = start;
         let decoded = batch.decode(MAX_SCANNED_BYTES, &mut |record| {
             bytes += weight(&record);
             let continues = record.offset + 1 < offsets.end;
             if offsets.contains(&record.offset) {
                 self.scanned_records += 1;
-                if (self.filter.as_mut()).is_none_or(|filter| filter.matches(&record)) {
+                let is_match = self.filter.as_mut().map_or(Some(true), |one| one.matches(&record));
+                if is_match == Some(true) {
                     headers += record.headers.len();
-                    found.push_back(Found { record, transaction: batch.transaction });
+                    found.push_back(Found { record, transaction: batch.transaction, before: end });
                 }
+                end.scanned += 1;
+                end.undecoded += u64::from(is_match.is_none());
                 if found.len() > room {
                     headers -= found.pop_front().map_or(0, |old| old.record.headers.len());
                 }
@@ -284,7 +308,17 @@ impl Scan {
             let (what, limit) = ("the number of headers in a batch", MAX_BUFFERED_HEADERS);
             return (VecDeque::new(), Some(RecordsError::TooLarge { what, limit }));
         }
-        found.iter_mut().for_each(|one| detach(&mut one.record));
+        for Found { record, before, .. } in &mut found {
+            detach(record);
+            if self.is_backward {
+                before.scanned = start.scanned + end.scanned - before.scanned - 1;
+                before.undecoded = start.undecoded + end.undecoded - before.undecoded;
+            }
+        }
+        lane.counts = match found.front().filter(|_| self.is_backward && found.len() == room) {
+            Some(last) => Counts { scanned: last.before.scanned + 1, ..last.before },
+            None => end,
+        };
         (found, decoded.err())
     }
 

@@ -104,18 +104,19 @@ impl Search {
         matches!(self.decoding, Decoding::On { time, .. } if time >= SCAN_TIME)
     }
 
-    /// May wait for the schema registry.
-    pub(super) fn matches(&mut self, record: &RecordView) -> bool {
+    /// Returns `None` for a record to count as undecoded. May wait for the schema registry.
+    pub(super) fn matches(&mut self, record: &RecordView) -> Option<bool> {
         let record = Fields::from(record);
         match self.filter.matches(record, |part| self.decoding.decode(record, part)) {
-            Ok(is_match) => return is_match,
+            Ok(is_match) => return Some(is_match),
             Err(RegistryError::Rejected(reason)) => {
-                self.undecoded.get_or_insert((0, reason)).0 += 1
+                self.undecoded.get_or_insert((0, reason));
+                return None;
             }
             Err(RegistryError::Unavailable(reason)) => {
                 self.failure.get_or_insert(reason);
             }
         }
-        false
+        Some(false)
     }
 }

@@ -25,7 +25,9 @@ fn logs(rng: &Rng, value_bytes: usize) -> (Vec<Log>, Vec<Written>) {
         for offset in base..base + count {
             let (time, is_match) = (all.len() as i64, rng.below(5) == 0);
             let key: &[u8] = if is_match { b"a Needle" } else { b"hay" };
-            let value = vec![b'x'; value_bytes];
+            let mut value = vec![b'x'; value_bytes];
+            // It names a schema, so a record that does not match counts as undecoded.
+            value[..5].copy_from_slice(&[0, 0, 0, 0, 9]);
             batch.push(time, Some(key), Some(&value), &[]).unwrap();
             all.push((time, partition as i32, offset, is_match));
         }
@@ -35,7 +37,8 @@ fn logs(rng: &Rng, value_bytes: usize) -> (Vec<Log>, Vec<Written>) {
 }
 
 fn search(text: &str) -> Search {
-    Search::new(&Query { text: Some(text.to_owned()), ..Query::default() }, Decoding::Off).unwrap()
+    Search::new(&Query { text: Some(text.to_owned()), ..Query::default() }, Decoding::NoRegistry)
+        .unwrap()
 }
 
 /// One request, against a broker that returns a first batch whole and cuts the others at the limit.
@@ -75,6 +78,7 @@ fn paging_returns_every_matching_record_once_and_in_order_of_time() {
         let rng = Rng::from_seed(seed);
         let (logs, mut expected) = logs(&rng, if seed < 4 { 200_000 } else { 10 });
         let (is_backward, filter) = (seed % 2 == 0, ["", "NEEDLE"][seed as usize / 2 % 2]);
+        let (total, mut scanned, mut undecoded) = (expected.len() as u64, 0, 0);
         expected.retain(|(.., is_match)| *is_match || filter.is_empty());
         if is_backward {
             expected.reverse();
@@ -89,6 +93,9 @@ fn paging_returns_every_matching_record_once_and_in_order_of_time() {
         let mut was_cut_short = false;
         loop {
             let scan = page(&logs, &cursor, limit, filter);
+            scanned += scan.scanned_records;
+            undecoded +=
+                scan.filter.as_ref().and_then(|one| one.undecoded.as_ref()).map_or(0, |one| one.0);
             was_cut_short |= scan.is_spent();
             assert!(scan.taken.len() <= limit, "seed {seed}");
             read.extend(scan.taken.iter().map(|(index, one)| (*index, one.record.offset)));
@@ -98,6 +105,7 @@ fn paging_returns_every_matching_record_once_and_in_order_of_time() {
             assert_ne!(scan.cursor(), cursor, "seed {seed}");
             cursor = scan.cursor();
         }
+        assert_eq!((scanned, undecoded), (total, total - expected.len() as u64), "seed {seed}");
         let mut expected: Vec<_> = expected.iter().map(|one| (one.1, one.2)).collect();
         if was_cut_short {
             // Only the order within each partition is promised then.
