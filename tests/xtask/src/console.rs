@@ -8,7 +8,7 @@ use crate::sh::{self, Result};
 
 const PLAYWRIGHT: &str = "playwright-core@1.64.1";
 const QUICK: &[&str] = &["topics", "safety", "failover", "search"];
-const OTHERS: &[&str] = &["records", "groups", "connectors", "security", "keyboard"];
+const OTHERS: &[&str] = &["records", "editing", "groups", "connectors", "security", "keyboard"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
