@@ -9,6 +9,7 @@ import { pairOf, pathOf } from "./fields.js";
 
 const LETTERS_PER_REQUEST = 100;
 const MAX_HEADERS = 1000;
+const UNMARKED = "No mark was written, for lack of rights or transactions, so sending again would make duplicates.";
 
 /** @type {any} The record that is being edited, as the API returns it. */
 let original = null;
@@ -114,23 +115,25 @@ export async function resend(fields) {
   });
   const options = { topic: fields.optional("topic"), overwrite: fields.data.has("overwrite") };
   const problems = [];
-  let sent = 0;
+  const outcomes = [];
   for (let first = 0; first < letters.length; first += LETTERS_PER_REQUEST) {
     const records = letters.slice(first, first + LETTERS_PER_REQUEST);
     try {
-      sent += (await fields.send({ records, ...options })).records.length;
+      outcomes.push(...(await fields.send({ records, ...options })).records);
     } catch (error) {
       const results = error instanceof ApiError ? error.records : [];
-      sent += results.filter((one) => !one.error).length;
+      outcomes.push(...results.filter((one) => !one.error));
       problems.push(messageOf(error), ...results.flatMap((one) => (one.error ? [messageOf(one.error)] : [])));
       if (results.length === 0 || !(error instanceof ApiError) || error.status !== 409) break;
     }
   }
+  const sent = outcomes.length;
+  const notes = outcomes.some((one) => one.marked === false) ? [UNMARKED] : [];
   if (problems.length > 0) {
     const summary = letters.length > 1 ? [`Sent ${sent} of ${letters.length} letters.`] : [];
-    throw new Error([...summary, ...new Set(problems)].join("\n"));
+    throw new Error([...summary, ...notes, ...new Set(problems)].join("\n"));
   }
-  await finish(sent === 1 ? "Sent the record again." : `Sent ${sent} records again.`);
+  await finish([sent === 1 ? "Sent the record again." : `Sent ${sent} records again.`, ...notes].join(" "));
 }
 
 /** @param {DOMStringMap} button The list may have only the start of the record, so it is read again. */

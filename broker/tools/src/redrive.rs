@@ -3,8 +3,8 @@
 //! The transaction that sends a letter also writes its mark. A first pass over the letters finds their targets and
 //! keys, so that the second one replaces no newer value in a compacted topic.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +37,22 @@ pub struct Options {
     pub overwrite: bool,
     /// Whether to continue after a letter that its target rejects.
     pub skip_rejected: bool,
+}
+
+/// What a caller's rights allow a run to use.
+#[derive(Debug)]
+pub struct Access {
+    /// From [`open_producer`]. Without it, the run only reports what to send.
+    pub producer: Option<TransactionalProducer>,
+    /// Whether to read the marks of earlier runs.
+    pub reads_marks: bool,
+    /// The compacted targets, if the caller knows them without `DescribeConfigs`.
+    pub compacted: Option<BTreeSet<Arc<str>>>,
+}
+
+/// Returns the name of the topic with the marks of `queue`, which is also the transactional id.
+pub fn marks_topic(queue: &str) -> String {
+    format!("{queue}-redriven")
 }
 
 /// What has happened to a letter.
@@ -84,7 +100,12 @@ pub async fn send_topic(
     let topic = client.topic(queue, false).await?;
     let defaults = ProducerConfig::default();
     let config = ProducerConfig { max_request_bytes: defaults.buffer_bytes, ..defaults };
-    let mut run = Box::pin(Redrive::open(client, &topic, options, config, report)).await?;
+    let mut producer = None;
+    if options.execute {
+        producer = Some(Box::pin(open_producer(client, queue, config)).await?);
+    }
+    let access = Access { producer, reads_marks: true, compacted: None };
+    let mut run = Box::pin(Redrive::open(client, &topic, options, access, report)).await?;
     let (mut reader, ends) = read(client, &topic).await?;
     // A letter that fails again is written after `ends`, so it is not sent in a loop.
     let candidate = |(letter, _): (ConsumedRecord, _)| {
@@ -111,6 +132,7 @@ pub async fn send_letters(
     client: &Client,
     queue: &str,
     options: Options,
+    access: Access,
     mut letters: Vec<Restored>,
     report: impl FnMut(&ConsumedRecord, Event<'_>),
 ) -> Result<(), Error> {
@@ -119,13 +141,7 @@ pub async fn send_letters(
     let letters: Vec<_> =
         letters.into_iter().map(|(letter, record)| (letter, Some(Ok(record)))).collect();
     let topic = client.topic(queue, false).await?;
-    // The console's requests cross the mesh, which limits their size and does not keep their order.
-    let config = ProducerConfig {
-        max_request_bytes: 1_000_000,
-        max_in_flight: 1,
-        ..ProducerConfig::default()
-    };
-    let mut run = Box::pin(Redrive::open(client, &topic, options, config, report)).await?;
+    let mut run = Box::pin(Redrive::open(client, &topic, options, access, report)).await?;
     Box::pin(run.find_targets(&letters)).await?;
     Box::pin(run.send_all(letters)).await?;
     Box::pin(run.close()).await
@@ -151,11 +167,15 @@ async fn read(client: &Client, topic: &Topic) -> Result<(StateReader, Ends), Cli
 }
 
 /// Creates the topic of the marks, and fences another run for the same letters.
-async fn open_producer(
+///
+/// # Errors
+/// If the caller's rights or the cluster allow no such topic, or no transactions.
+pub async fn open_producer(
     client: &Client,
-    marks: &str,
+    queue: &str,
     producer: ProducerConfig,
 ) -> Result<TransactionalProducer, ClientError> {
+    let marks = &*marks_topic(queue);
     let topic = NewTopic {
         partitions: Some(1),
         configs: vec![("cleanup.policy".to_owned(), "compact".to_owned())],
@@ -172,6 +192,7 @@ async fn open_producer(
         .await
 }
 
+/// The first record is a mark. It goes alone, so that a failure to write marks leaves no aborted copy in a target.
 async fn send(
     client: &Client,
     producer: &mut TransactionalProducer,
@@ -181,9 +202,19 @@ async fn send(
     let (mut deliveries, mut written) = (Vec::new(), Vec::new());
     for record in records {
         client.disable_auto_create(&record.topic);
-        match transaction.enqueue(record).await {
-            Ok(delivery) => deliveries.push(delivery),
-            Err(error) => return transaction.abort().await.and(Err(error)),
+        let result = if written.is_empty() {
+            // Only the cause is returned, so that it does not count as a target's rejection.
+            Box::pin(transaction.send(record)).await.map(|at| written.push(at)).map_err(|error| {
+                match error {
+                    ClientError::TransactionAborted { cause: Some(cause) } => *cause,
+                    error => error,
+                }
+            })
+        } else {
+            transaction.enqueue(record).await.map(|delivery| deliveries.push(delivery))
+        };
+        if let Err(error) = result {
+            return transaction.abort().await.and(Err(error));
         }
     }
     transaction.commit().await?;
@@ -224,8 +255,7 @@ type Candidate = (ConsumedRecord, Option<Result<Record, &'static str>>);
 struct Redrive<R> {
     options: Options,
     client: Client,
-    /// `None` without [`Options::execute`].
-    producer: Option<TransactionalProducer>,
+    access: Access,
     marks: Marks,
     targets: BTreeMap<Arc<str>, Target>,
     report: R,
@@ -236,19 +266,14 @@ impl<R: FnMut(&ConsumedRecord, Event<'_>)> Redrive<R> {
         client: &Client,
         queue: &Topic,
         options: Options,
-        config: ProducerConfig,
+        access: Access,
         report: R,
     ) -> Result<Self, Error> {
-        let marks = format!("{}-redriven", queue.name);
-        let mut producer = None;
-        if options.execute {
-            producer = Some(open_producer(client, &marks, config).await?);
-        }
-        let marks = Box::pin(Marks::load(client, queue, &marks)).await?;
+        let marks = Box::pin(Marks::load(client, queue, access.reads_marks)).await?;
         Ok(Self {
             options,
             client: client.clone(),
-            producer,
+            access,
             marks,
             targets: BTreeMap::new(),
             report,
@@ -256,7 +281,7 @@ impl<R: FnMut(&ConsumedRecord, Event<'_>)> Redrive<R> {
     }
 
     async fn close(self) -> Result<(), Error> {
-        if let Some(producer) = self.producer {
+        if let Some(producer) = self.access.producer {
             producer.close().await?;
         }
         Ok(())
@@ -270,9 +295,12 @@ impl<R: FnMut(&ConsumedRecord, Event<'_>)> Redrive<R> {
             } else if let Some(Ok(record)) = record {
                 let target = match self.targets.entry(record.topic.clone()) {
                     Entry::Occupied(entry) => entry.into_mut(),
-                    Entry::Vacant(entry) => entry.insert(
-                        Target::open(&self.client, &record.topic, self.options.overwrite).await?,
-                    ),
+                    Entry::Vacant(entry) => {
+                        let known =
+                            self.access.compacted.as_ref().map(|all| all.contains(&record.topic));
+                        let if_denied = known.or(self.options.overwrite.then_some(false));
+                        entry.insert(Target::open(&self.client, &record.topic, if_denied).await?)
+                    }
                 };
                 if !self.options.overwrite {
                     target.protect(record);
@@ -362,7 +390,7 @@ impl<R: FnMut(&ConsumedRecord, Event<'_>)> Redrive<R> {
 
     async fn commit(&mut self, letters: &[Restored]) -> Result<(), ClientError> {
         let mut written = Vec::new();
-        if let Some(producer) = &mut self.producer {
+        if let Some(producer) = &mut self.access.producer {
             let mut records = Vec::new();
             for (letter, record) in letters {
                 records.extend([self.marks.mark(letter, &record.topic), record.clone()]);

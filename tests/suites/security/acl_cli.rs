@@ -89,3 +89,20 @@ async fn a_reset_that_is_denied_in_one_topic_names_what_it_moved() {
     let (code, text) = run(&node, "group reset-offsets g -t open -t closed --to end --execute");
     assert!(code == 1 && text.contains("still moved open-0 from no offset to 0."), "{text}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_redrive_that_may_not_write_marks_names_their_topic_and_writes_nothing() {
+    let node = with_acls().set("allow.everyone.if.no.acl.found", "true").start().await;
+    ok(&node, "topic create dead");
+    ok(&node, "topic create orders --partitions 1");
+    let address = node.address().to_string();
+    assert!(odeon(&["produce", "dead", "-b", &address], "letter\n").status.success());
+    ok(&node, "acl add ANONYMOUS create,read topic:dead-redriven");
+    let redrive = "topic redrive dead --to orders --without-origin --skip-rejected --execute";
+    let (code, text) = run(&node, redrive);
+    assert!(code != 0 && text.contains("dead-redriven") && !text.contains("rejects"), "{text}");
+    ok(&node, "acl add ANONYMOUS write topic:dead-redriven");
+    ok(&node, redrive);
+    assert_eq!(ok(&node, "consume orders --from beginning -n 1 --format %o:%s").trim(), "0:letter");
+    node.stop().await;
+}

@@ -1,14 +1,14 @@
-//! Sends selected dead letters again, with the guards and marks of `odeon topic redrive`.
+//! Sends selected dead letters again, with those guards of `odeon topic redrive` that the caller's rights allow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use odeon_client::{ConsumedRecord, Record, TopicPartition};
+use odeon_client::{Client, ConsumedRecord, ProducerConfig, Record, TopicPartition};
 use odeon_gateway::{Operation, Resource};
 use odeon_kernel::clock::timeout;
 use odeon_model::{ErrorCode, PartitionId};
 use odeon_record_tools::letter::restore;
-use odeon_record_tools::redrive::{self, Event, Options, Restored};
+use odeon_record_tools::redrive::{self, Access, Event, Options, Restored};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -19,7 +19,9 @@ use super::{ApiError, Call, Outcome};
 const MAX_LETTERS: usize = 100;
 const MAX_BYTES: usize = 16 << 20;
 /// Includes reading the marks and a compacted target.
-const TIMEOUT: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(35);
+/// A cluster that cannot run transactions reports only retriable errors.
+const PRODUCER_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -75,6 +77,8 @@ pub(super) async fn resend(call: &Call, queue: &str, restore: Restore<'_>) -> Ou
             return Err(reject("it is a connector's configuration"));
         }
         let mut record = restore(&letter, body.topic.as_deref()).map_err(reject)?;
+        let target = call.topic(&record.topic).await?;
+        record.partition = record.partition.filter(|index| target.partition(*index).is_some());
         if let Some(edited) = edited {
             let edited = produce::build(call, &record.topic, vec![edited]).await?.remove(0);
             record = with_edit(&letter, &record, edited);
@@ -83,7 +87,6 @@ pub(super) async fn resend(call: &Call, queue: &str, restore: Restore<'_>) -> Ou
         produce::check(call, std::slice::from_ref(&record)).await?;
         letters.push((letter, record));
     }
-    require_write(call, &format!("{queue}-redriven"))?;
     let options = Options { execute: true, overwrite: body.overwrite, skip_rejected: true };
     Box::pin(send(call, queue, options, letters)).await
 }
@@ -116,29 +119,52 @@ fn left_out(letter: &ConsumedRecord, reason: &str) -> String {
     format!("the dead letter at {} of {} was left out: {reason}", letter.offset, letter.partition)
 }
 
+async fn access(call: &Call, client: &Client, queue: &str, letters: &[Restored]) -> Access {
+    let (node, marks) = (&call.gateway().node, redrive::marks_topic(queue));
+    let reads_marks = call.may(Operation::Read, Resource::topic(&marks));
+    let mut producer = None;
+    if reads_marks && call.may(Operation::Write, Resource::topic(&marks)) {
+        // The console's requests cross the mesh, which limits their size and does not keep their order.
+        let config = ProducerConfig {
+            max_request_bytes: 1_000_000,
+            max_in_flight: 1,
+            ..ProducerConfig::default()
+        };
+        let open = Box::pin(redrive::open_producer(client, queue, config));
+        producer = timeout(&*node.clock, PRODUCER_TIMEOUT, open).await.ok().and_then(Result::ok);
+    }
+    let targets = letters.iter().map(|(_, record)| record.topic.clone());
+    let compacted = targets.filter(|name| node.topic_config(name).cleanup_policy.compact).collect();
+    Access { producer, reads_marks, compacted: Some(compacted) }
+}
+
 async fn send(call: &Call, queue: &str, options: Options, letters: Vec<Restored>) -> Outcome {
     let position = |letter: &ConsumedRecord| (letter.partition.partition, letter.offset);
     let order: Vec<_> = letters.iter().map(|(letter, _)| position(letter)).collect();
-    let mut results = BTreeMap::new();
+    let (mut results, mut unmarked) = (BTreeMap::new(), BTreeMap::new());
     let report = |letter: &ConsumedRecord, event: Event<'_>| {
         let result = match event {
             Event::Sent(_, Some(at)) => json!({"partition": at.partition, "offset": at.offset}),
             Event::LeftOut(reason) => json!({"error": left_out(letter, reason)}),
             Event::Rejected(message) => json!({"error": message}),
-            Event::Sent(_, None) | Event::Warning(_) => return,
+            Event::Sent(record, None) => {
+                unmarked.insert(position(letter), record.clone());
+                return;
+            }
+            Event::Warning(_) => return,
         };
         results.insert(position(letter), result);
     };
-    let run =
-        Box::pin(redrive::send_letters(call.client().await?, queue, options, letters, report));
-    let failure = match timeout(&*call.gateway().node.clock, TIMEOUT, run).await {
+    let client = call.client().await?;
+    let access = Box::pin(access(call, client, queue, &letters)).await;
+    let run = Box::pin(redrive::send_letters(client, queue, options, access, letters, report));
+    let mut failure = match timeout(&*call.gateway().node.clock, TIMEOUT, run).await {
         Ok(Ok(())) => None,
         Ok(Err(redrive::Error::Client(error) | redrive::Error::ConfigsDenied(error))) => {
             let mut error = call.link.explain(error);
             if error.status == 403 {
                 error.message = format!(
-                    "{}. Sending again needs Create, Read and Write on the topic {queue}-redriven, Write on that \
-                     transactional id, and DescribeConfigs on the target, with Read if it is compacted",
+                    "{}. A compacted target may have newer values: allow Read on it, or choose overwrite",
                     error.message.trim_end_matches('.')
                 );
             }
@@ -147,11 +173,21 @@ async fn send(call: &Call, queue: &str, options: Options, letters: Vec<Restored>
         Ok(Err(error)) => Some(ApiError::new(409, error.to_string())),
         Err(_) => Some(ApiError::new(
             503,
-            format!(
-                "sending took over {TIMEOUT:?}; try again or use odeon topic redrive, which repeats no letter"
-            ),
+            format!("sending took over {TIMEOUT:?}; try again or use odeon topic redrive"),
         )),
     };
+    if !unmarked.is_empty() {
+        let sent = Box::pin(produce::send(call, unmarked.values().cloned().collect())).await;
+        let written = match &sent {
+            Ok(body) => body["records"].as_array().cloned().unwrap_or_default(),
+            Err(error) => error.records.clone(),
+        };
+        for (letter, mut result) in unmarked.into_keys().zip(written) {
+            result["marked"] = false.into();
+            results.insert(letter, result);
+        }
+        failure = failure.or(sent.err());
+    }
     let unknown = json!({"error": failure.as_ref().map(|error| &error.message)});
     let records: Vec<Value> =
         order.iter().map(|one| results.get(one).unwrap_or(&unknown).clone()).collect();

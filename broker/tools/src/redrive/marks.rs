@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use odeon_client::{Client, ConsumedRecord, Record, Topic};
 use odeon_records::crc_of_both;
 
-use super::{Error, find_topic, read};
+use super::{Error, find_topic, marks_topic, read};
 use crate::letter::{Context, header};
 
 /// Names the failed record as `TOPIC:PARTITION:OFFSET:CRC:TIMESTAMP`. The last two distinguish records with one offset,
@@ -40,14 +40,15 @@ pub(super) struct Marks {
 }
 
 impl Marks {
-    pub(super) async fn load(client: &Client, letters: &Topic, name: &str) -> Result<Self, Error> {
+    pub(super) async fn load(client: &Client, letters: &Topic, reads: bool) -> Result<Self, Error> {
         let mut marks = Self {
-            topic: name.to_owned(),
+            topic: marks_topic(&letters.name),
             letters_id: letters.id.to_string(),
             letters: BTreeMap::new(),
             records: BTreeSet::new(),
         };
-        let Some(topic) = find_topic(client, name).await? else {
+        let topic = if reads { find_topic(client, &marks.topic).await? } else { None };
+        let Some(topic) = topic else {
             return Ok(marks);
         };
         let parse = |mark: &ConsumedRecord| {

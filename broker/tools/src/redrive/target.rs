@@ -46,7 +46,12 @@ fn failed_offset(letter: &ConsumedRecord) -> Option<i64> {
 }
 
 impl Target {
-    pub(super) async fn open(client: &Client, name: &str, overwrites: bool) -> Result<Self, Error> {
+    /// `if_denied` is whether the topic counts as compacted if the caller may not describe its settings.
+    pub(super) async fn open(
+        client: &Client,
+        name: &str,
+        if_denied: Option<bool>,
+    ) -> Result<Self, Error> {
         let mut target = Self { topic: find_topic(client, name).await?, ..Self::default() };
         if target.topic.is_none() {
             return Ok(target);
@@ -56,8 +61,11 @@ impl Target {
             Err(error) if error.code() != Some(ErrorCode::TopicAuthorizationFailed) => {
                 return Err(error.into());
             }
-            Err(_) if overwrites => return Ok(target),
-            configs => configs.map_err(Error::ConfigsDenied)?,
+            Err(error) => {
+                target.is_compacted = if_denied.ok_or(Error::ConfigsDenied(error))?;
+                return Ok(target);
+            }
+            Ok(configs) => configs,
         };
         let value = |key: &str| configs.iter().find(|one| one.name == key)?.value.as_deref();
         let unknown = || {

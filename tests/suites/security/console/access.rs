@@ -238,3 +238,35 @@ async fn the_console_can_be_read_only_open_or_off() {
     assert_eq!(http.get("/metrics").await.status, 200);
     node.abandon().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_user_who_may_not_write_marks_sends_letters_unmarked_and_overwrites_only_on_request() {
+    let (nodes, apis) = cluster(secured()).await;
+    let (admin, bob) = (apis[0].user("admin"), apis[0].user("bob"));
+    for (name, operation, policy) in
+        [("dead", "read", "delete"), ("orders", "write", "delete"), ("prices", "write", "compact")]
+    {
+        admin
+            .post(
+                "/topics",
+                json!({"name": name, "partitions": 1, "configs": {"cleanup.policy": policy}}),
+            )
+            .await;
+        let acl = json!({"principal": "bob", "operation": operation, "resource_type": "topic", "name": name});
+        admin.post("/acls", json!({"acls": [acl]})).await;
+        let path = format!("/topics/{name}");
+        for api in &apis {
+            api.user("bob").until(&path, "/allowed/0", json!(operation)).await;
+        }
+        admin
+            .post(&format!("{path}/records"), json!({"records": [{"key": "k", "value": name}]}))
+            .await;
+    }
+    let (path, letters) = ("/topics/dead/records/resend", json!([{"partition": 0, "offset": 0}]));
+    let to = |topic: &str, overwrite: bool| json!({"records": letters, "topic": topic, "overwrite": overwrite});
+    let unmarked = json!([{"partition": 0, "offset": 1, "marked": false}]);
+    assert_eq!(bob.post(path, to("orders", false)).await["records"], unmarked);
+    assert_eq!(bob.status("POST", path, to("prices", false)).await, 403);
+    assert_eq!(bob.post(path, to("prices", true)).await["records"], unmarked);
+    stop(nodes).await;
+}
