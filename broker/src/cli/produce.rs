@@ -79,7 +79,7 @@ pub(super) struct ProduceArgs {
     #[arg(long)]
     raw: bool,
     /// Read the records that `odeon consume --json` or the console has exported, with their keys, headers, times and
-    /// partitions.
+    /// partitions. The topic must exist.
     #[arg(long, group = "keys", conflicts_with_all = ["key_separator", "null_value", "whole_file"])]
     import: bool,
     /// Give imported records the current time.
@@ -220,13 +220,10 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
         let settings = args.cluster.settings()?;
         let encoders = Encoders::new(&args.encoding, &args.topic, &args.cluster, &settings).await?;
         let client = diagnosis::connect(args.cluster.config_of(settings)?).await?;
-        let (mut created, mut import) = (creation_note(&client, &args.topic).await, None);
-        if args.import {
-            import = Some(Import::new(&args, &client).await?);
-            if let Some(note) = created.take() {
-                output::note(&note);
-            }
-        }
+        let (import, created) = match args.import {
+            true => (Some(Import::new(&args, &client).await?), None),
+            false => (None, creation_note(&client, &args.topic).await),
+        };
         Ok::<_, Failure>((client, encoders, import, created))
     };
     let (client, encoders, import, created) = tokio::select! {

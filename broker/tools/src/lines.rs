@@ -20,8 +20,7 @@ type Names = [&'static str; 2];
 const KEY: Names = ["key", "key_base64"];
 const VALUE: Names = ["value", "value_base64"];
 /// The fields of an export that describe a record, and are no part of it.
-const DESCRIPTIVE: [&str; 8] =
-    ["topic", "offset", "key_decoded", "value_decoded", "transaction", "error", "stage", "origin"];
+const DESCRIPTIVE: [&str; 6] = ["topic", "offset", "transaction", "error", "stage", "origin"];
 
 /// Returns the object of a record's line.
 pub fn to_json(topic: &str, partition: i32, offset: i64, record: Fields<'_>) -> Value {
@@ -61,6 +60,8 @@ pub struct Line {
     pub record: Record,
     /// The parts that [`mark_decoded`] has noted.
     pub decoded: Vec<Part>,
+    /// The JSON that the console exports in addition to a part's stored bytes.
+    pub json: Vec<(Part, Bytes)>,
 }
 
 /// Reads a line as a record for `topic`. Only the value is required, so that no record becomes a tombstone by mistake.
@@ -79,6 +80,12 @@ pub fn parse(line: &[u8], topic: Arc<str>) -> Result<Line, String> {
     let headers: Option<Vec<Object<'_>>> =
         object.take("headers", "a list of objects with a key and a value")?;
     let decoded: Option<Vec<String>> = object.take("decoded", "a list of strings")?;
+    let json = [(Part::Key, "key_decoded"), (Part::Value, "value_decoded")]
+        .into_iter()
+        .filter_map(|(part, name)| {
+            Some((part, Bytes::from(object.0.remove(name)?.get().to_owned())))
+        })
+        .collect();
     object.finish(&DESCRIPTIVE)?;
     let value = value.ok_or("'value' is missing; a tombstone has \"value\": null")?;
     let headers = headers.into_iter().flatten().zip(1..).map(|(one, number): (_, u64)| {
@@ -92,6 +99,7 @@ pub fn parse(line: &[u8], topic: Arc<str>) -> Result<Line, String> {
     };
     Ok(Line {
         record: Record { topic, partition, key, value, headers, timestamp_ms },
+        json,
         decoded: decoded.into_iter().flatten().map(part).collect::<Result<_, _>>()?,
     })
 }

@@ -19,7 +19,8 @@ fn says(shell: &Shell, line: &str, input: &str, code: i32, texts: &[&str]) {
 #[test]
 fn an_export_is_imported_unchanged_and_can_be_searched() {
     let shell = Shell::new();
-    shell.ok("topic create orders copy -p 2 -c retention.ms=-1", "");
+    says(&shell, "produce orders --import", EXPORT, 1, &["topic create orders --partitions"]);
+    shell.ok("topic create orders copy --partitions 2 -c retention.ms=-1", "");
     shell.ok("produce orders --import", EXPORT);
     let export = |topic| shell.ok(&format!("consume {topic} --from beginning -e --json"), "");
     let exported = export("orders");

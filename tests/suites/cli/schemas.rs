@@ -36,10 +36,15 @@ fn records_are_decoded_across_a_schema_change_and_failures_skip_none() {
     shell.ok("produce t -p 0", "plain");
     shell.ok(&produce, &format!("{second}\n"));
     let found = shell.ok(&format!("consume t -e --field id=2 --decode --json {registry}"), "");
+    shell.ok("topic create copy -p 1", "");
     let output = shell.run("produce copy --import", &found);
     assert!(String::from_utf8_lossy(&output.stderr).contains("Add --encode"), "{output:?}");
     shell.ok(&format!("produce copy --import --encode=t-value {registry}"), &found);
     assert_eq!(shell.ok("consume copy --from beginning -e", ""), "\0\0\0\0\x02\x04\x02x\n");
+    let from_console = r#"{"value":"stored","value_decoded":{"id":3,"note":"y"}}"#;
+    shell.ok(&format!("produce copy --import --encode=t-value {registry}"), from_console);
+    shell.ok("produce copy --import", from_console);
+    assert_eq!(shell.ok("consume copy --from 1 -e", ""), "\0\0\0\0\x02\x06\x02y\nstored\n");
     assert_eq!(schema("list", "", 0), "SUBJECT\nt-value\n");
     assert_eq!(schema("delete t-value", "", 0), "t-value: deleted 2 versions\n");
 

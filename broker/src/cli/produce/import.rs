@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use odeon_client::partitioner::partition_for_key;
-use odeon_client::{Client, ClientError, ConfigResource, ErrorCode, Record, Topic};
+use odeon_client::{Client, ConfigResource, ErrorCode, Record, Topic};
 use odeon_formats::client::Part;
 use odeon_kernel::{Clock, SystemClock};
 use odeon_record_tools::lines::{Line, parse};
@@ -28,9 +28,17 @@ pub(super) fn is_export(line: &[u8]) -> bool {
 }
 
 impl<'a> Import<'a> {
-    pub(super) async fn new(args: &'a ProduceArgs, client: &Client) -> Result<Self, ClientError> {
+    pub(super) async fn new(args: &'a ProduceArgs, client: &Client) -> Result<Self, Failure> {
         let name = &args.topic;
-        let topic = client.topic(name, true).await?;
+        let topic = match client.topic(name, false).await {
+            // An export does not say how many partitions its topic has.
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                return Err(Failure::new(format!("topic '{name}' does not exist")).hint(format!(
+                    "Create it with the source's count: `odeon topic create {name} --partitions COUNT`."
+                )));
+            }
+            topic => topic?,
+        };
         let import = Self {
             args,
             topic,
@@ -76,12 +84,19 @@ impl<'a> Import<'a> {
         if line.trim_ascii().is_empty() {
             return Ok(None);
         }
-        let Line { mut record, decoded } = parse(line, template.topic.clone()).map_err(|reason| {
+        let Line { mut record, mut decoded, json } = parse(line, template.topic.clone()).map_err(|reason| {
             Failure::new(reason).hint(match line.trim_ascii_start().starts_with(b"[") && !args.json_array {
                 true => "Add --json-array to import an array of records.",
                 false => "--import takes one record on each line, as `odeon consume --json` prints them.",
             })
         })?;
+        for (part, json) in json.into_iter().filter(|(part, _)| encoders.has(*part)) {
+            match part {
+                Part::Key => record.key = Some(json),
+                Part::Value => record.value = Some(json),
+            }
+            decoded.push(part);
+        }
         for part in decoded {
             encoders.require(part)?;
             record.headers.retain(|header| header.key != part.header());
