@@ -122,4 +122,11 @@ fn a_rejected_letter_is_named_and_can_be_left_out_and_sent_later() {
     shell.ok("topic alter prices --set max.message.bytes=9000", "");
     assert_eq!(redrive(&shell, "--to prices"), 2);
     assert_eq!(read(&shell, "prices", 0), format!("a=1,d=4,{large},c=3,"));
+
+    assert_eq!(shell.ok("topic redrive dead --offset 99", ""), "would send 0 dead letters\n");
+    fail(&shell, 4, "e=5", "topic=gone");
+    let preview = format!("{:?}", shell.run("topic redrive dead", ""));
+    assert!(preview.contains("create it") && !preview.contains("--skip-rejected"), "{preview}");
+    shell.ok("topic create gone -p 1", "");
+    assert_eq!(redrive(&shell, ""), 1);
 }

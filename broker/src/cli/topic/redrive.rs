@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use odeon_client::{ConsumedRecord, Record};
+use odeon_client::{ClientError, ConsumedRecord, Record};
 use odeon_record_tools::letter::{Context, NO_CONTEXT, restore};
 use odeon_record_tools::redrive::{Error, Event, Options, send_topic};
 use serde_json::{Value, json};
@@ -115,6 +115,9 @@ pub(super) async fn run(args: RedriveArgs) -> Result<(), Failure> {
 
 fn explain(error: Error) -> Failure {
     match error {
+        Error::Client(error @ ClientError::ProducerFenced(_)) => Failure::new(format!(
+            "another redrive of this topic has started, or the transaction has timed out: {error}"
+        )),
         Error::Client(error) => error.into(),
         Error::ConfigsDenied(error) => Failure::from(error)
             .hint("Allow DescribeConfigs, or add --overwrite if it is not compacted."),
@@ -147,18 +150,38 @@ fn report(
             &json!({"executed": args.execute, "count": count, "letters": listed, "left_out": left}),
         );
     }
-    if !listed.is_empty() {
+    let is_empty = count == 0;
+    if !is_empty {
         output::objects(false, &["partition", "offset", "key", "to", "error"], listed)?;
     }
     for (reason, count) in left {
+        let reason = if args.skip_rejected || is_empty {
+            reason.trim_end_matches(" (see --skip-rejected)")
+        } else {
+            *reason
+        };
         output::line(&format!("left out, {reason}: {count}"))?;
     }
     let letters = output::count(count, "dead letter");
     output::line(&if args.execute {
         format!("sent {letters}")
+    } else if is_empty {
+        format!("would send {letters}")
     } else if left.contains_key(REJECTED) && !args.skip_rejected {
         format!("would send {letters}; add --skip-rejected --execute")
     } else {
         format!("would send {letters}; add --execute")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fenced_run_names_the_other_redrive() {
+        let cause = Box::new(ClientError::TransactionAborted { cause: None });
+        let failure = explain(ClientError::ProducerFenced(cause).into());
+        assert!(failure.to_string().starts_with("another redrive"));
+    }
 }

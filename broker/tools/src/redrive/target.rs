@@ -151,7 +151,7 @@ impl Target {
     /// Returns why the topic is certain to reject the record.
     pub(super) fn rejection(&self, record: &Record) -> Option<&'static str> {
         let Some(topic) = &self.topic else {
-            return Some("the topic does not exist");
+            return Some("the topic does not exist; create it, or choose another target");
         };
         if record
             .partition
