@@ -83,7 +83,9 @@ scenario("Spring's letter is edited and sent once, to its partition, and overwri
   await see(page, "may have a newer value");
   await submit(page, "Send", { Overwrite: true });
   await see(page, "Sent the record again.");
-  await click(page, "Send again");
+  await see(page, "This letter has been sent.");
+  assert.equal(await page.getByRole("button", { name: "Send again" }).count(), 0);
+  await choose(page, "/topics/prices-dlt", "Send again");
   await submit(page, "Send");
   await see(page, "sent before");
   assert.match(await cluster.cli("topic redrive prices-dlt --overwrite"), /sent before: 1/);

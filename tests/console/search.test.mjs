@@ -49,7 +49,7 @@ scenario("a search continues by itself, can be stopped, and counts all that it c
   await click(page, "Stop");
   await eventually(() => held[0].continue());
   await page.unroute(/cursor=/);
-  await see(page, "50 records of 51 searched");
+  await see(page, "50 records of 51 searched; stopped before the end");
   await click(page, "Continue");
   await see(page, "This page is full.");
   assert.equal(await page.locator(".record").count(), 500);

@@ -4,6 +4,9 @@ import { ApiError, finish, messageOf, once, openDialog, send, toast } from "./ac
 import { find, on } from "./dom.js";
 import { pairOf, pathOf } from "./fields.js";
 
+/** @type {{partition: number, offset: number}[]} Those that this page has sent. An update restores their buttons. */
+const markedLetters = [];
+
 /** @import { Fields } from "./fields.js" */
 /** @typedef {{text?: string, base64?: string, decoded?: {text?: string, format: string}} | null} Data */
 
@@ -134,6 +137,11 @@ export async function resend(fields) {
     throw new Error([...summary, ...notes, ...new Set(problems)].join("\n"));
   }
   await finish([sent === 1 ? "Sent the record again." : `Sent ${sent} records again.`, ...notes].join(" "));
+  if (notes.length === 0) markedLetters.push(...letters);
+  for (const { partition, offset } of markedLetters) {
+    const button = document.querySelector(`[data-edit][data-partition="${partition}"][data-offset="${offset}"]`);
+    button?.parentElement?.replaceChildren("This letter has been sent.");
+  }
 }
 
 /** @param {DOMStringMap} button The list may have only the start of the record, so it is read again. */

@@ -66,7 +66,8 @@ class Search {
     const found = `${records(this.rows.children.length)} of ${number(this.scanned)} searched`;
     find(this.list, "#search output", HTMLOutputElement).value = state;
     find(this.list, "#search progress", HTMLProgressElement).value = 1 - this.remaining / this.total;
-    find(this.list, "#progress", HTMLElement).textContent = found;
+    const isPartial = !this.isRunning && this.remaining > 0;
+    find(this.list, "#progress", HTMLElement).textContent = isPartial ? `${found}; stopped before the end` : found;
     const further = find(this.list, "#further", HTMLAnchorElement);
     Object.assign(further, { href: this.url, hidden: this.isRunning || this.remaining === 0 });
     this.button.textContent = this.isRunning ? "Stop" : "Continue";
