@@ -9,7 +9,7 @@ use crate::deadlines::output_of;
 
 const FILE: &str = r#"
 topics:
-  orders: {partitions: 2, configs: {retention.ms: 30d, cleanup.policy: "delete, compact"}}
+  orders: {partitions: 2, configs: {retention.ms: 30d, cleanup.policy: [delete, compact]}}
 users:
   ci: {password: {env: USER_CI_PASSWORD}, mechanisms: SCRAM-SHA-512}
 acls:
@@ -101,6 +101,20 @@ fn the_export_of_a_secured_cluster_recreates_it_and_a_new_password_is_drift() {
     {
         assert!(left.contains(part), "{left}");
     }
+}
+
+#[test]
+fn a_plan_that_changes_a_mirrored_registry_is_refused() {
+    let node = NodeProcess::start(&[("odeon.registry.listener", "127.0.0.1:0")]);
+    let apply =
+        format!("apply - --execute --registry {}", node.ready()["registry"].as_str().unwrap());
+    let bootstrap = node.address().to_string();
+    let shell = Shell { node, bootstrap };
+    let copy = "-c odeon.mirror.state=copying -c odeon.mirror.source=c/AAAAAAAAAAAAAAAAAAAAAQ";
+    shell.ok(&format!("topic create _schemas -p 1 -c cleanup.policy=compact {copy}"), "");
+    let output = shell.run(&apply, "{topics: {fresh: {}}, schemas: {compatibility: FULL}}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("read-only"), "{output:?}");
+    assert!(!shell.ok("topic list", "").contains("fresh"));
 }
 
 #[test]

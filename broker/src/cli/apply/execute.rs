@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::change::Change;
 use super::state::{Connector, Version, context};
 use super::target::Target;
-use super::{listing, registry};
+use super::{listing, observe, registry};
 use crate::cli::connector::api::path;
 use crate::cli::connector::create::wait_for_tasks;
 use crate::cli::connector::show::{items, text};
@@ -32,6 +32,18 @@ const CONCURRENT_REQUESTS: usize = 64;
 /// Returns why the cluster would reject changes, as far as it can say without making them.
 pub(super) async fn validate(target: &Target, changes: &[Change]) -> Result<Vec<String>, Failure> {
     let mut problems = Box::pin(create_topics(target, changes, true)).await?;
+    let first_of_registry = changes.iter().find(|change| {
+        matches!(
+            change,
+            Change::Register { .. } | Change::SetCompatibility { .. } | Change::EndImport(_)
+        )
+    });
+    if let Some(change) = first_of_registry
+        && Box::pin(observe::has_mirror_copy(target, &["_schemas"])).await?
+    {
+        let reason = "the registry is read-only, because it is a mirror's copy; make the change at the source";
+        problems.push(describe(change, &reason));
+    }
     // The registry can test compatibility only with the versions and the level that it has now.
     let mut changed = BTreeSet::new();
     for change in changes {

@@ -135,10 +135,17 @@ impl Reader<'_> {
                         value.error(format!("Odeon manages {key}; remove it from the file"))
                     );
                 }
-                topic.configs.insert(
-                    key.clone(),
-                    value.parse(|text| state::normal(key, &setting_value(key, text)?))?,
-                );
+                let items: Vec<_> =
+                    value.one_or_more()?.iter().map(Node::text).collect::<Result<_>>()?;
+                let normal = |text: &str| state::normal(key, &setting_value(key, text)?);
+                let text = if key == "cleanup.policy" {
+                    items.join(",")
+                } else {
+                    value.text()?.to_owned()
+                };
+                topic
+                    .configs
+                    .insert(key.clone(), normal(&text).map_err(|error| value.error(error))?);
             }
         }
         self.state.topics.insert(name.to_owned(), topic);

@@ -56,13 +56,23 @@ pub(super) async fn for_export(target: &Target, only: &[Section]) -> Result<Obse
                     target.discovery_error
                 ));
             }
-            _ => {
-                Box::pin(read(target, *section, None, &mut observed)).await.map_err(|failure| {
+            _ => match Box::pin(read(target, *section, None, &mut observed)).await {
+                // The worker has no error code for this.
+                Err(failure)
+                    if *section == Section::Connectors
+                        && failure.to_string().contains("is a mirror's copy") =>
+                {
+                    observed.state.sections.remove(section);
+                    observed
+                        .notes
+                        .push("connectors are left out, because a mirror manages them".to_owned());
+                }
+                result => result.map_err(|failure| {
                     failure
                         .prefix(&format!("cannot export the {}", name_of(section)))
                         .hint("--only selects the sections.")
-                })?
-            }
+                })?,
+            },
         }
     }
     Ok(observed)
@@ -203,7 +213,12 @@ fn if_exists<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError
 async fn is_mirror_target(target: &Target) -> Result<bool, Failure> {
     let topics = target.admin.cluster().await?.topics();
     let names: Vec<_> = topics.iter().map(|topic| &*topic.name).collect();
-    let described = target.admin.topics_configs(&names, &[mirror::STATE]).await?;
+    has_mirror_copy(target, &names).await
+}
+
+/// Whether the caller can see that one of these topics is a mirror's copy.
+pub(super) async fn has_mirror_copy(target: &Target, names: &[&str]) -> Result<bool, Failure> {
+    let described = target.admin.topics_configs(names, &[mirror::STATE]).await?;
     let mut configs = described.into_iter().filter_map(|(_, configs)| configs.ok()).flatten();
     Ok(configs
         .any(|one| one.name == mirror::STATE && one.value.is_some_and(|state| state != "promoted")))
