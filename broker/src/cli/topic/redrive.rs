@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use odeon_client::{ClientError, ConsumedRecord, Record};
+use odeon_client::{ConsumedRecord, ErrorCode, Record};
 use odeon_record_tools::letter::{Context, NO_CONTEXT, restore};
 use odeon_record_tools::redrive::{Error, Event, Options, send_topic};
 use serde_json::{Value, json};
@@ -114,10 +114,13 @@ pub(super) async fn run(args: RedriveArgs) -> Result<(), Failure> {
 }
 
 fn explain(error: Error) -> Failure {
+    let fenced = [ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch];
     match error {
-        Error::Client(error @ ClientError::ProducerFenced(_)) => Failure::new(format!(
-            "another redrive of this topic has started, or the transaction has timed out: {error}"
-        )),
+        Error::Client(error) if error.code().is_some_and(|code| fenced.contains(&code)) => {
+            Failure::new(format!(
+                "another redrive of this topic has started, or the transaction has timed out: {error}"
+            ))
+        }
         Error::Client(error) => error.into(),
         Error::ConfigsDenied(error) => Failure::from(error)
             .hint("Allow DescribeConfigs, or add --overwrite if it is not compacted."),
@@ -180,8 +183,12 @@ mod tests {
 
     #[test]
     fn a_fenced_run_names_the_other_redrive() {
-        let cause = Box::new(ClientError::TransactionAborted { cause: None });
-        let failure = explain(ClientError::ProducerFenced(cause).into());
+        let error = odeon_client::ClientError::Refused {
+            what: "commit".into(),
+            code: ErrorCode::ProducerFenced,
+            message: None,
+        };
+        let failure = explain(error.into());
         assert!(failure.to_string().starts_with("another redrive"));
     }
 }
