@@ -111,6 +111,10 @@ fn cleanup_and_connectors_wait_for_the_failback_and_a_copied_control_topic_stops
     for source in 1..=2 {
         set(control, "copying", source);
         until("the sink has left its group", || group_is("Empty"));
+        if source == 1 {
+            let export = format!("export -b {bootstrap} --connect {url}");
+            until("an export skips the sink", || printed(&export, "").contains("a mirror manages"));
+        }
         set(control, "sealed", source);
         set(control, "promoted", source);
         until("the sink runs again", || group_is("Stable"));
