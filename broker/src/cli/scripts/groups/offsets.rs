@@ -193,6 +193,10 @@ pub(super) async fn reset(
             admin.apply_offset_reset(&plan).await?;
         }
     }
+    print_reset(ids, &rows)
+}
+
+fn print_reset(ids: &[String], rows: &[[String; 4]]) -> Result<(), ScriptError> {
     line("")?;
     if let Some(longest) = ids.iter().map(|id| id.chars().count().max(15)).max() {
         let columns = [
@@ -201,7 +205,7 @@ pub(super) async fn reset(
             ("PARTITION", Fixed(10)),
             ("NEW-OFFSET", Fixed(0)),
         ];
-        table(columns, &rows)?;
+        table(columns, rows)?;
     }
     Ok(())
 }
