@@ -35,6 +35,16 @@ pub(in crate::cli) struct Run {
     is_sync: bool,
 }
 
+/// A broker denies a producer id with the cluster's error code, although Write on a topic is enough to get one.
+fn reason(error: &ClientError) -> String {
+    match error.code() {
+        Some(code @ ErrorCode::ClusterAuthorizationFailed) => {
+            format!("the user lacks the Write permission on the topic ({})", code.name())
+        }
+        _ => error.to_string(),
+    }
+}
+
 /// The first batch that has failed.
 struct Failed {
     error: ClientError,
@@ -96,7 +106,7 @@ impl Run {
         let (before, after) =
             (output::count(*written_before, "record"), self.written - written_before);
         let hint = format!("Written: {before} before {start}, and {after} after it.");
-        Err(Failure::new(format!("{cause}: {error}")).hint(hint))
+        Err(Failure::new(format!("{cause}: {}", reason(error))).hint(hint))
     }
 
     /// Adds how to continue, if running the same command again would repeat records.
@@ -150,8 +160,8 @@ impl Run {
                 let record = convert(line).map_err(|failure| failure.prefix(&place.to_string()))?;
                 let Some(record) = record else { continue };
                 let delivery = producer.enqueue(record).await;
-                let delivery =
-                    delivery.map_err(|error| Failure::new(format!("{place}: {error}")))?;
+                let delivery = delivery
+                    .map_err(|error| Failure::new(format!("{place}: {}", reason(&error))))?;
                 self.pending.push_back((place, bytes, delivery));
                 self.next += 1;
                 if let Some(note) = self.first_note.take() {
@@ -209,5 +219,22 @@ impl Run {
         }
         self.bar.set_message(format!("{} records", self.written));
         self.failed.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denied_producer_id_names_the_missing_permission() {
+        let denied =
+            |code| ClientError::Refused { what: "request".to_owned(), code, message: None };
+        assert!(
+            reason(&denied(ErrorCode::ClusterAuthorizationFailed))
+                .contains("Write permission on the topic")
+        );
+        let other = denied(ErrorCode::CorruptMessage);
+        assert_eq!(reason(&other), other.to_string());
     }
 }
