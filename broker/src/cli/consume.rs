@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use odeon_client::{
-    Client, ClientError, ConsumedRecord, Consumer, ConsumerConfig, GroupConfig, Isolation,
+    Admin, Client, ClientError, ConsumedRecord, Consumer, ConsumerConfig, GroupConfig, Isolation,
     OffsetReset, Start,
 };
 use odeon_kernel::{Clock, SystemClock};
@@ -20,6 +20,7 @@ use super::output::{self, Output};
 use super::signal::Interrupts;
 use super::{ClusterArgs, Failure, diagnosis};
 
+mod gaps;
 pub(super) mod outage;
 mod queue;
 mod selection;
@@ -62,7 +63,7 @@ pub(super) struct ConsumeArgs {
     /// Stop at the end offsets that the partitions had when the command started.
     #[arg(long, short = 'e')]
     until_end: bool,
-    /// Skip records of open and aborted transactions (isolation.level=read_committed).
+    /// Skip aborted records, and read only up to the first open transaction (isolation.level=read_committed).
     #[arg(long)]
     committed: bool,
     #[arg(long, value_name = "PATTERN", default_value = "%s\\n", conflicts_with = "json", help = format_help())]
@@ -160,6 +161,7 @@ pub(super) async fn run(mut args: ConsumeArgs) -> Result<(), Failure> {
 
 struct Reader {
     consumer: Consumer,
+    admin: Admin,
     selection: Selection,
     outage: OutageCheck,
     /// The offset at which reading stops in each partition. It is looked up at the start, or once a group's assignment
@@ -180,13 +182,20 @@ impl Reader {
         client: &Client,
         selection: Selection,
     ) -> Result<Self, Failure> {
+        let admin = client.admin();
+        let reset = match (reset(args)?, &args.group) {
+            (OffsetReset::Latest, Some(group)) => {
+                Box::pin(gaps::group_reset(&admin, group, &args.topics)).await?
+            }
+            (reset, _) => reset,
+        };
         let config = ConsumerConfig {
             isolation: if args.committed {
                 Isolation::ReadCommitted
             } else {
                 Isolation::ReadUncommitted
             },
-            reset: reset(args)?,
+            reset,
             ..Default::default()
         };
         let mut consumer = client.consumer(config);
@@ -211,6 +220,7 @@ impl Reader {
         }
         Ok(Self {
             consumer,
+            admin,
             selection,
             outage: OutageCheck::new(
                 client.admin(),
@@ -233,16 +243,25 @@ impl Reader {
 
     async fn read(&mut self, args: &ConsumeArgs, until_ms: Option<i64>) -> Result<(), Failure> {
         let (mut text, clock) = (Vec::new(), SystemClock::new());
+        self.warn_of_open_transactions(args).await?;
         while self.left > 0 && !self.out.is_closed() && !self.is_at_end() {
             // Times need not rise with offsets, so a later record does not end the search.
             if self.ends.is_none() && until_ms.is_some_and(|until| until <= clock.now_ms()) {
                 self.ends = Some(self.consumer.end_offsets().await?);
+                self.warn_of_open_transactions(args).await?;
             }
             let count_before = self.count;
             let records = self.consumer.poll(POLL).await?;
             self.outage.polled(|| self.consumer.assignment(), records.is_empty()).await?;
             let first = records.first();
             self.unprinted = first.map(|first| (first.partition.clone(), first.offset));
+            for (partition, offsets) in self.consumer.take_expired() {
+                let skipped = output::count(offsets.end.abs_diff(offsets.start), "offset");
+                output::note(&format!(
+                    "warning: skipped {skipped} of {partition}, because offset {} was deleted",
+                    offsets.start
+                ));
+            }
             if records.is_empty() {
                 self.out.detect_closed();
                 // Once the consumer has joined, it waits out any outage.
@@ -251,7 +270,7 @@ impl Reader {
                 }
             }
             if args.until_end && args.group.is_some() {
-                self.find_ends_of_assignment().await?;
+                self.find_ends_of_assignment(args).await?;
             }
             for mut record in records {
                 let record = &mut record;
@@ -297,6 +316,11 @@ impl Reader {
         result
     }
 
+    async fn warn_of_open_transactions(&mut self, args: &ConsumeArgs) -> Result<(), ClientError> {
+        let Some(ends) = self.ends.as_ref().filter(|_| args.committed) else { return Ok(()) };
+        Box::pin(gaps::warn_of_open_transactions(&self.admin, ends)).await
+    }
+
     fn is_wanted(&self, record: &ConsumedRecord) -> bool {
         let end = self.ends.as_ref().and_then(|ends| ends.get(&record.partition));
         end.is_none_or(|end| record.offset < *end)
@@ -322,7 +346,7 @@ impl Reader {
 
     /// Looks up the end offsets of a group member's assignment, which is known after its first poll and changes with a
     /// rebalance.
-    async fn find_ends_of_assignment(&mut self) -> Result<(), ClientError> {
+    async fn find_ends_of_assignment(&mut self, args: &ConsumeArgs) -> Result<(), ClientError> {
         if !self.consumer.is_assigned() {
             return Ok(());
         }
@@ -334,6 +358,7 @@ impl Reader {
                 ends.entry(partition).and_modify(|now| *now = end);
             }
             self.ends = Some(ends);
+            self.warn_of_open_transactions(args).await?;
         }
         Ok(())
     }

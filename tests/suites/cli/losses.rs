@@ -32,3 +32,20 @@ fn a_single_copy_serves_its_intact_records_and_reports_the_gap_until_it_is_accep
     assert_eq!(shell.json("partition accept-loss --json"), json!([]));
     shell.ok("cluster health --ignore disk_almost_full", "");
 }
+
+#[test]
+fn a_group_whose_offset_was_deleted_reads_the_remaining_records() {
+    let shell = Shell::new();
+    shell.ok("topic create t new --partitions 1", "");
+    shell.ok("produce t", "a\nb\nc\nd\n");
+    for group in ["g", "h"] {
+        shell.ok(&format!("consume t -g {group} --from beginning -n 1"), "");
+    }
+    shell.ok("topic delete-records t --before 3 --execute", "");
+    let read = shell.run("consume t -g g -e", "");
+    let notes = String::from_utf8_lossy(&read.stderr);
+    assert_eq!(read.stdout, b"d\n", "{notes}");
+    assert!(notes.contains("skipped 2 offsets of t-0"), "{notes}");
+    assert!(shell.fails("consume t new -g h -e", 1).contains("--from beginning"));
+    assert_eq!(shell.ok("consume t new -g h -e --from beginning", ""), "d\n");
+}

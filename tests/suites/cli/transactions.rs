@@ -27,6 +27,12 @@ async fn only_a_transaction_without_a_coordinator_is_found_and_aborted_in_its_pa
     let mut delivery = open.enqueue(Record::to("t").value("open")).await.unwrap();
     assert_eq!(delivery.wait().await.unwrap().offset, 1);
 
+    let read = super::odeon(
+        &["consume", "t", "--from", "beginning", "--committed", "-e", "-b", &bootstrap],
+        "",
+    );
+    let notes = String::from_utf8_lossy(&read.stderr);
+    assert!(read.status.success() && notes.contains("holds back 2 offsets of t-0"), "{notes}");
     assert_eq!(odeon("transaction list").unwrap()[0]["state"], "Ongoing");
     assert_eq!(odeon("transaction describe open").unwrap()["partitions"][0]["topic"], "t");
     let hanging = || odeon("transaction find-hanging --min-age 0s").unwrap();
