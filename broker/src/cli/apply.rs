@@ -39,7 +39,7 @@ const MAX_PROBLEMS: usize = 50;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit codes: 0 if the cluster matches the file, 3 if the plan has changes, 2 if the file is \
+    after_help = "Exit codes: 0 if no change is left to make, 3 if the plan has changes, 2 if the file is \
     invalid, and 1 if a change is refused or fails."
 )]
 pub(super) struct ApplyArgs {
@@ -98,7 +98,7 @@ pub(super) async fn run(args: ApplyArgs) -> Result<(), Failure> {
     let mut plan = plan::plan(&desired, &observed, options);
     plan.problems.extend(Box::pin(execute::validate(&target, &plan.changes)).await?);
     if !args.json {
-        print(&plan)?;
+        print(&plan, &args.allow)?;
     }
     let outcome = Box::pin(conclude(&args, &target, &desired, &plan)).await;
     if args.json {
@@ -112,11 +112,12 @@ pub(super) async fn run(args: ApplyArgs) -> Result<(), Failure> {
     outcome
 }
 
-fn print(plan: &Plan) -> Result<(), Failure> {
+fn print(plan: &Plan, allowed: &[Risk]) -> Result<(), Failure> {
     for change in &plan.changes {
         output::line(&printable(&change.to_string()))?;
         if let Some((risk, reason)) = change.risk() {
-            output::line(&format!("    needs --allow {}: {reason}", name_of(&risk)))?;
+            let verb = if allowed.contains(&risk) { "accepted with" } else { "needs" };
+            output::line(&format!("    {verb} --allow {}: {reason}", name_of(&risk)))?;
         }
     }
     print_notes(&plan.notes);
@@ -158,7 +159,7 @@ async fn conclude(
     }
     let work = async {
         Box::pin(execute::execute(target, &plan.changes)).await?;
-        Box::pin(confirm(target, desired, args.prune)).await
+        Box::pin(confirm(target, desired, plan, args.prune)).await
     };
     work.await.map_err(|failure| failure.also_hint(RUN_AGAIN))?;
     output::note(&format!("Made {count}."));
@@ -166,7 +167,12 @@ async fn conclude(
 }
 
 /// Waits until the next plan is empty, because brokers learn of a change after the controller acknowledges it.
-async fn confirm(target: &Target, desired: &State, prune: bool) -> Result<(), Failure> {
+async fn confirm(
+    target: &Target,
+    desired: &State,
+    made: &Plan,
+    prune: bool,
+) -> Result<(), Failure> {
     let clock = SystemClock::new();
     loop {
         let observed = Box::pin(observe::for_plan(target, desired)).await?;
@@ -176,6 +182,10 @@ async fn confirm(target: &Target, desired: &State, prune: bool) -> Result<(), Fa
             plan.changes.iter().map(ToString::to_string).chain(plan.problems).collect();
         if left.is_empty() {
             return Ok(());
+        }
+        if let Some(name) = made.contested_topic(&observed.state) {
+            let title = format!("another client has created or changed topic {name}");
+            return Err(Failure::new(listing(&title, &left)).multiline());
         }
         if clock.monotonic() > target.cluster.timeout() {
             let title = "the cluster accepted the changes, but still differs from the file";

@@ -94,7 +94,7 @@ fn the_export_of_a_secured_cluster_recreates_it_and_a_new_password_is_drift() {
     let (prune, empty) =
         ("apply f.yaml --prune --execute", "{topics: {}, users: {}, acls: [], connectors: {}}");
     assert!(target.run(prune, empty, 1).contains("needs --allow wider-access"));
-    target.run(&format!("{prune} --allow wider-access"), empty, 0);
+    assert!(!target.run(&format!("{prune} --allow wider-access"), empty, 0).contains("needs"));
     let left = target.run("export", "", 0);
     for part in
         ["  orders:", "users: {}", "acls: []", "producer_byte_rate", "id: 70", "connectors: {}"]
@@ -115,6 +115,7 @@ fn a_plan_that_changes_a_mirrored_registry_is_refused() {
     let output = shell.run(&apply, "{topics: {fresh: {}}, schemas: {compatibility: FULL}}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("read-only"), "{output:?}");
     assert!(!shell.ok("topic list", "").contains("fresh"));
+    assert!(shell.ok("export --only users", "").contains("may lack users, ACLs and quotas"));
 }
 
 #[test]
@@ -153,4 +154,19 @@ fn a_password_that_cannot_be_compared_needs_a_choice() {
     assert!(shell.fails(&apply, 1).contains("add --keep-passwords or --reset-passwords"));
     assert_eq!(shell.ok(&format!("{apply} --keep-passwords"), ""), "");
     assert!(shell.ok(&format!("{apply} --reset-passwords"), "").contains("update user ci"));
+}
+
+#[test]
+fn a_file_applies_to_a_standby_only_without_its_connectors() {
+    let node = NodeProcess::start(&[("odeon.connect.listeners", "http://127.0.0.1:0")]);
+    let apply =
+        format!("apply - --execute --connect {}", node.ready()["connect"].as_str().unwrap());
+    let bootstrap = node.address().to_string();
+    let shell = Shell { node, bootstrap };
+    let copy = "-c odeon.mirror.state=copying -c odeon.mirror.source=c/AAAAAAAAAAAAAAAAAAAAAQ";
+    let topic = "odeon-connect-connect-cluster";
+    shell.ok(&format!("topic create {topic} -p 1 -c cleanup.policy=compact {copy}"), "");
+    let output = shell.run(&apply, "{topics: {fresh: {}}, connectors: {}}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("without `connectors`"), "{output:?}");
+    assert!(shell.ok(&apply, "topics: {fresh: {}}").contains("create topic fresh"));
 }

@@ -15,6 +15,7 @@ use super::target::Target;
 use super::{name_of, registry};
 use crate::cli::Failure;
 use crate::cli::connector::api::{Api, path};
+use crate::cli::connector::show::items;
 use crate::cli::reassignment::Mover;
 
 const CONCURRENT_LOGINS: usize = 8;
@@ -23,7 +24,13 @@ const CONCURRENT_LOGINS: usize = 8;
 pub(super) async fn for_plan(target: &Target, file: &State) -> Result<Observed, Failure> {
     let mut observed = Observed { caller: caller(target).await?, ..Observed::default() };
     for section in &file.sections {
-        Box::pin(read(target, *section, Some(file), &mut observed)).await?;
+        Box::pin(read(target, *section, Some(file), &mut observed)).await.map_err(|failure| {
+            if !is_mirrored_worker(*section, &failure) {
+                return failure;
+            }
+            Failure::new("the connectors are read-only, because they are a mirror's copy")
+                .hint("Change them at the source, and apply the file here without `connectors`.")
+        })?;
     }
     Box::pin(try_passwords(target, file, &mut observed.state)).await?;
     if !observed.state.acls.is_empty() || !observed.state.quotas.is_empty() {
@@ -43,6 +50,11 @@ pub(super) async fn for_export(target: &Target, only: &[Section]) -> Result<Obse
             "the file lacks any topics, schemas and connectors that ACLs hide from you".to_owned(),
         );
     }
+    if Box::pin(is_mirror_target(target)).await? {
+        let note = "this mirror's target may lack users, ACLs and quotas of its source; \
+            applying the file there with --prune removes them";
+        observed.notes.push(note.to_owned());
+    }
     for section in Section::value_variants() {
         match section {
             _ if !only.is_empty() && !only.contains(section) => {}
@@ -57,11 +69,7 @@ pub(super) async fn for_export(target: &Target, only: &[Section]) -> Result<Obse
                 ));
             }
             _ => match Box::pin(read(target, *section, None, &mut observed)).await {
-                // The worker has no error code for this.
-                Err(failure)
-                    if *section == Section::Connectors
-                        && failure.to_string().contains("is a mirror's copy") =>
-                {
+                Err(failure) if is_mirrored_worker(*section, &failure) => {
                     observed.state.sections.remove(section);
                     observed
                         .notes
@@ -76,6 +84,11 @@ pub(super) async fn for_export(target: &Target, only: &[Section]) -> Result<Obse
         }
     }
     Ok(observed)
+}
+
+/// The worker has no error code for this.
+fn is_mirrored_worker(section: Section, failure: &Failure) -> bool {
+    section == Section::Connectors && failure.to_string().contains("is a mirror's copy")
 }
 
 fn lacks_authorizer(error: &ClientError) -> bool {
@@ -179,6 +192,7 @@ async fn topics(target: &Target, file: Option<&State>) -> Result<BTreeMap<String
             partitions: described.partitions.len().try_into().ok(),
             factor: factors.last().and_then(|factor| (*factor).try_into().ok()),
             has_mixed_factors: factors.len() > 1,
+            has_pending_factor: goals.contains_key(&name),
             ..Topic::default()
         };
         topics.insert(name, topic);
@@ -293,7 +307,10 @@ fn connectors(api: &Api) -> Result<Connectors, Failure> {
             .as_str()
             .filter(|state| ["PAUSED", "STOPPED"].contains(state));
         let state = Some(state.unwrap_or("running").to_lowercase());
-        connectors.insert(name.clone(), Connector { config, state, ..Connector::default() });
+        let has_failed = parts["status"]["connector"]["state"] == "FAILED"
+            || items(&parts["status"]["tasks"]).any(|task| task["state"] == "FAILED");
+        connectors
+            .insert(name.clone(), Connector { config, state, has_failed, ..Connector::default() });
     }
     Ok(connectors)
 }

@@ -32,6 +32,18 @@ pub(super) struct Plan {
 }
 
 impl Plan {
+    /// A topic that this plan creates, but that the cluster has in another form. Waiting does not change that.
+    pub(super) fn contested_topic(&self, cluster: &State) -> Option<&str> {
+        self.changes.iter().find_map(|change| {
+            let Change::CreateTopic(new) = change else { return None };
+            let old = cluster.topics.get(&new.name)?;
+            let differs = new.partitions.is_some() && new.partitions != old.partitions
+                || new.replication_factor.is_some() && new.replication_factor != old.factor
+                || new.configs.iter().any(|(key, value)| old.configs.get(key) != Some(value));
+            differs.then_some(new.name.as_str())
+        })
+    }
+
     pub(super) fn risks(&self) -> BTreeSet<Risk> {
         self.changes.iter().filter_map(|change| Some(change.risk()?.0)).collect()
     }
@@ -144,6 +156,9 @@ impl Planner<'_> {
 
     /// A connector stops before it gets its new configuration, and resumes after that.
     fn update_connector(&mut self, name: &str, old: &Connector, new: &Connector) {
+        if old.has_failed {
+            self.plan.notes.push(format!("connector {name} or one of its tasks has failed"));
+        }
         let mut new = new.clone();
         for (key, value) in &old.config {
             if !new.config.contains_key(key)

@@ -175,8 +175,13 @@ pub(super) fn set(
     subject: &str,
     value: &Value,
 ) -> Result<(), Failure> {
-    let method = if value.is_null() { "DELETE" } else { "PUT" };
-    send(client, method, &format!("{}?force=true", route(resource, subject)), value)?;
+    let route = format!("{}?force=true", route(resource, subject));
+    if value.is_null() {
+        // Another run may have deleted it.
+        find(client, "DELETE", &route, value)?;
+    } else {
+        send(client, "PUT", &route, value)?;
+    }
     Ok(())
 }
 
@@ -199,4 +204,29 @@ pub(super) fn register(
     let restored =
         set(client, "mode", subject, if mode["mode"] == "IMPORT" { &Value::Null } else { &mode });
     imported.map_err(Failure::from).and(restored)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use odeon_formats::client::Transport;
+
+    use super::*;
+
+    #[derive(Debug)]
+    struct EmptyRegistry;
+
+    impl Transport for EmptyRegistry {
+        fn request(&self, _: &str, _: &str, _: &[u8]) -> Result<(u16, Vec<u8>), String> {
+            Ok((404, br#"{"error_code": 40401, "message": "not found"}"#.to_vec()))
+        }
+    }
+
+    #[test]
+    fn deleting_a_mode_that_another_run_deleted_succeeds() {
+        let client = RegistryClient::new(Arc::new(EmptyRegistry));
+        assert!(set(&client, "mode", "s", &Value::Null).is_ok());
+        assert!(set(&client, "mode", "s", &json!({"mode": "IMPORT"})).is_err());
+    }
 }

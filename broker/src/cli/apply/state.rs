@@ -52,6 +52,8 @@ pub(super) struct Topic {
     /// In a cluster, the highest among the partitions once their moves have ended.
     pub(super) factor: Option<i16>,
     pub(super) has_mixed_factors: bool,
+    /// In a cluster, whether a goal is still changing the number of replicas.
+    pub(super) has_pending_factor: bool,
     /// The topic's own settings, in their [`normal`] form.
     pub(super) configs: ConfigMap,
     /// In a cluster, the values of the other settings.
@@ -103,6 +105,8 @@ pub(super) struct Connector {
     pub(super) secrets: BTreeSet<String>,
     /// `running`, `paused` or `stopped`.
     pub(super) state: Option<String>,
+    /// In a cluster, whether the connector or one of its tasks has failed.
+    pub(super) has_failed: bool,
 }
 
 /// The client that runs the command. Kafka reports neither its address nor the policy.

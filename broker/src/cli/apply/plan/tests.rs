@@ -401,3 +401,31 @@ fn a_quota_that_a_mirror_may_revert_has_a_note() {
     let file = parse("quotas: [{user: eve, consumer_byte_rate: 5}]");
     assert!(plan(&file, &standby, PRUNE).notes[0].contains("sync.quotas"));
 }
+
+#[test]
+fn a_topic_that_another_client_created_differently_is_contested() {
+    let file = "topics: {x: {partitions: 5, replication_factor: 3, configs: {retention.ms: 7}}}";
+    let made = Cluster::default().plan(&parse(file), PRUNE);
+    assert_eq!(made.contested_topic(&State::default()), None);
+    assert_eq!(made.contested_topic(&parse(file)), None);
+    for value in ['5', '3', '7'] {
+        assert_eq!(made.contested_topic(&parse(&file.replace(value, "2"))), Some("x"));
+    }
+}
+
+#[test]
+fn a_pending_factor_and_a_failed_connector_are_noted() {
+    let file = "{topics: {t: {}}, connectors: {c: {config: {connector.class: C}}}}";
+    let mut cluster = Cluster::of(file);
+    cluster.state.topics.get_mut("t").unwrap().has_pending_factor = true;
+    cluster.state.connectors.get_mut("c").unwrap().has_failed = true;
+    let plan = cluster.plan(&parse(file), PRUNE);
+    assert!(plan.changes.is_empty());
+    assert_eq!(
+        plan.notes,
+        [
+            "topic t has not reached its replication factor yet",
+            "connector c or one of its tasks has failed"
+        ]
+    );
+}

@@ -86,6 +86,11 @@ impl Planner<'_> {
     }
 
     fn resize(&mut self, name: &str, old: &Topic, new: &Topic) {
+        if old.has_pending_factor {
+            self.plan
+                .notes
+                .push(format!("topic {name} has not reached its replication factor yet"));
+        }
         match old.partitions.zip(new.partitions) {
             Some((from, to)) if to > from => {
                 self.plan.changes.push(Change::AddPartitions { topic: name.to_owned(), from, to })
