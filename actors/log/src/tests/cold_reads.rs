@@ -68,17 +68,17 @@ fn appends_do_not_displace_a_lagging_readers_position() {
 }
 
 #[test]
-fn a_walk_over_all_headers_takes_few_reads() {
-    let bed = Bed::simulated();
-    let log = bed.create(LogConfig::default());
+fn a_walk_over_all_headers_takes_few_reads_from_the_device() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultyDisk::default());
+    let faults = disk.faults.clone();
+    let manager = manager_on(Arc::new(disk), dir.path());
+    let log = manager.create(&partition(), TOPIC_ID, LogConfig::default()).unwrap();
     let mut writer = log.take_lease(lease(0)).unwrap();
     for _ in 0..400 {
         append(&mut writer, batch_at(&[1_000], 5_000));
     }
-    let disk = bed.sim.as_ref().unwrap();
-    let before = disk.count(DiskOp::Read);
     // A truncation searches the remaining batches for the largest timestamp.
     writer.truncate_to(399).unwrap();
-    let reads = disk.count(DiskOp::Read) - before;
+    let reads = faults.lock().unwrap().device_reads;
     assert!(reads < 100, "{reads}");
 }

@@ -1,4 +1,5 @@
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
@@ -18,6 +19,9 @@ pub(super) struct Faults {
     pub(super) writes: Option<(PathBuf, io::ErrorKind)>,
     pub(super) syncs: Option<PathBuf>,
     pub(super) reads: Vec<PathBuf>,
+    /// The prefetches, and the reads that the last prefetch does not cover.
+    pub(super) device_reads: usize,
+    pub(super) prefetched: Range<u64>,
     /// Whether every read misses the page cache.
     pub(super) cold: bool,
     /// A name exists if it does in lower case.
@@ -33,6 +37,8 @@ impl Default for Faults {
             writes: None,
             syncs: None,
             reads: Vec::new(),
+            device_reads: 0,
+            prefetched: 0..0,
             cold: false,
             ignores_case: false,
             open: 0,
@@ -118,8 +124,16 @@ impl Disk for FaultyDisk {
 
 impl DiskFile for FaultyFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.faults.lock().unwrap().reads.push(self.path.clone());
+        let mut faults = self.faults.lock().unwrap();
+        faults.reads.push(self.path.clone());
+        let Range { start, end } = faults.prefetched;
+        faults.device_reads += usize::from(offset < start || offset + buf.len() as u64 > end);
         self.file.read_at(buf, offset)
+    }
+    fn prefetch(&self, offset: u64, len: u64) {
+        let mut faults = self.faults.lock().unwrap();
+        faults.prefetched = offset..offset + len;
+        faults.device_reads += 1;
     }
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
         if self.faults.lock().unwrap().cold {
