@@ -49,7 +49,11 @@ fn offsets(node: &NodeProcess) -> serde_json::Value {
     let bootstrap = node.address().to_string();
     let text = ok("group describe readers --json", &["-b", &bootstrap], "");
     let group: serde_json::Value = serde_json::from_str(&text).unwrap();
-    group["offsets"].clone()
+    let mut offsets = group["offsets"].clone();
+    for partition in offsets.as_array_mut().unwrap() {
+        partition["oldest_unread_age_ms"].take();
+    }
+    offsets
 }
 
 #[test]

@@ -137,7 +137,10 @@ impl Round {
             Ok(self.ok(&line, at, "")?.lines().map(str::to_owned).collect())
         };
         let group = self.ok("group describe readers --json", at, "")?;
-        let group: serde_json::Value = serde_json::from_str(&group)?;
+        let mut group: serde_json::Value = serde_json::from_str(&group)?;
+        for partition in group["offsets"].as_array_mut().ok_or("the group has no offsets")? {
+            partition["oldest_unread_age_ms"].take();
+        }
         let queue: serde_json::Value =
             serde_json::from_str(&self.ok("group describe workers --json", at, "")?)?;
         Ok(Seen {
