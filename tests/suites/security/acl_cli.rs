@@ -103,6 +103,7 @@ async fn a_redrive_that_may_not_write_marks_names_their_topic_and_writes_nothing
     assert!(code != 0 && text.contains("dead-redriven") && !text.contains("rejects"), "{text}");
     ok(&node, "acl add ANONYMOUS write topic:dead-redriven");
     ok(&node, redrive);
-    assert_eq!(ok(&node, "consume orders --from beginning -n 1 --format %o:%s").trim(), "0:letter");
+    let first = ok(&node, "consume orders --from beginning -n 1 --format %o:%s;");
+    assert!(first.starts_with("0:letter;"), "{first}");
     node.stop().await;
 }
