@@ -234,7 +234,7 @@ const THIS_FILE: &str = "tests/xtask/src/tidy.rs";
 const LINES_MAX: usize = 900;
 const FUNCTION_LINES_MAX: usize = 100;
 const COLUMNS_MAX: usize = 120;
-const MANUAL_WORDS_MAX: usize = 164_500;
+const MANUAL_WORDS_MAX: usize = 132_000;
 /// The only page that is generated as a whole, without markers.
 const GENERATED_PAGE: &str = "docs/connect/reference.md";
 
